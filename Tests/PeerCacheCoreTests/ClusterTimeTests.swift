@@ -8,17 +8,17 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ClusterTimeTests {
     private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
 
-    /// A simulated peer. Its member count is the number of peers that it believes have the same cluster time. Right after the peer resumes
-    /// from a pause, this count is too high.
+    /// A simulated peer.
     private struct Peer {
         let id: PeerID
         var time: ClusterTime
-        /// The member count, including this peer.
+        /// The number of peers that this peer believes to share its cluster time, including itself. The count is too high right after the
+        /// peer resumes from a pause.
         var members: Int
         var wall = ClusterTimeTests.wall
         var restarts = 0
 
-        /// - Parameter ahead: The error of the peer's wall clock at startup, in milliseconds.
+        /// - Parameter ahead: How many milliseconds the peer's wall clock is ahead of the correct time at startup.
         init(_ number: UInt64, ahead: Int64 = 0, members: Int = 1, hasJustStarted: Bool = false) {
             id = PeerID(high: number, low: number)
             time = ClusterTime(
@@ -75,8 +75,8 @@ import PeerCacheTestTraits
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
 
-    /// The other peers have removed the paused peer from their member counts. When the paused peer resumes, it still counts every member,
-    /// so its side looks larger by one. The paused peer must adopt the other peers' time anyway.
+    /// The other peers no longer count the paused peer as a member. When the paused peer resumes, it still counts all peers, so it claims
+    /// one more member than the others do. The paused peer must adopt the other peers' time anyway.
     @Test func pausedPeerAdoptsClusterTimeWithoutMovingOtherPeers() {
         for left in 1...4 {
             var others = (1...UInt64(left)).map { Peer($0, members: left) }
@@ -91,7 +91,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The majority keeps its time and its entries, whatever the single peer's time is and however the wall clocks change later.
+    /// A single peer with a random time connects to a cluster, and all wall clocks keep jumping. The cluster is the majority, so it must
+    /// keep its time and its entries.
     @Test func singlePeerNeverChangesTimeOfMajority() {
         for seed in Seeds.chosen(1...500) {
             var random = SeededRandom(seed: seed)

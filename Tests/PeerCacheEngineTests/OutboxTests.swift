@@ -27,7 +27,8 @@ import PeerCacheTestTraits
         #expect(!outbox.covers(key(1)) && outbox.isEmpty)
     }
 
-    /// If the outbox sent a key before its write was stored, it would read and send the key's old value.
+    /// A key's value is read from the store when the key is sent. If the key were sent before its write was stored, the destination would
+    /// receive the old value.
     @Test func writeIsSentOnlyAfterItIsStored() {
         var outbox = Outbox(bytesMax: 10_000)
         outbox.enqueue(key(1), hash: 1, stamp(1), isInProgress: true)
@@ -111,7 +112,8 @@ import PeerCacheTestTraits
         #expect(calls.withLock { $0 } == 2)
         outbox.enqueue(key(1), hash: 1, stamp(2))
         waits = [outbox.wait(for: key(1), waiter)]
-        // The cache is cleared, and the clear covers the key's change. Callers that are waiting for the key must now wait for the clear.
+        // Clearing the cache supersedes the queued change to the key. Callers that were waiting for that change must now wait until the
+        // clear is acknowledged.
         outbox.clear(CacheIndex(0), upTo: stamp(3))
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [true, true])

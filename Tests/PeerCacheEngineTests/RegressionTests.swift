@@ -34,7 +34,8 @@ import PeerCacheTestTraits
                 $0.cache("urls", key: String.self, value: String.self, options: .init(nearFor: .zero)) { "v\($0.count)" }
             }
             let keys = (0..<1500).map { "https://example.org/" + String(repeating: "x", count: 900) + "\($0)" }
-            // On a busy machine, a takeover request for the new cache may time out, which also counts as an error.
+            // Wait for the new cache's takeovers before reading the error counters. On a busy machine, a takeover request may time out, and
+            // that timeout would be counted as an error.
             try await eventually("all slots are served") { peers.allSatisfy { $0.snapshot().slotsUnsettled == 0 } }
             let errors = peers.map { $0.snapshot().peerErrors }
             let found = try await caches[0].getMany(keys)
@@ -43,7 +44,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Cancelling a removal must not cancel its replication. The replica would keep the old value and serve it once it became the owner.
+    /// Cancelling a removal must not cancel its replication. Otherwise, the replica would keep the old value, and would serve that value
+    /// after becoming the owner.
     @Test func cancelledRemovalIsStillReplicated() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
@@ -132,7 +134,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If the new peer accepted writes before finding the cluster, they would stay on that peer and be lost.
+    /// A new peer must not store writes before it has found the cluster. Such writes would never reach the other peers and would be lost.
     @Test func writesDuringDiscoveryReachTheCluster() async throws {
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
@@ -149,8 +151,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Other peers may contact a new peer before its own discovery has ended. If the new peer acted as the owner of all keys, it would
-    /// report misses for values that the others store, and acknowledge writes that have no replica.
+    /// Other peers may contact a new peer that is still running discovery. The new peer must not act as the owner of all keys. It would
+    /// report misses for values that the other peers store, and it would acknowledge writes that no other peer has.
     @Test func peerDoesNotActAsOwnerDuringDiscovery() async throws {
         let discovery = SlowDiscovery(address: "\(ClosedPorts.first)", delay: .seconds(60))
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { newcomer in
@@ -187,8 +189,8 @@ import PeerCacheTestTraits
         try await eventually("the store and the cluster are deallocated") { store == nil && cluster == nil }
     }
 
-    /// A deploy changes the value's encoding, so the caller cannot decode a value from an owner on the old version. The caller must treat
-    /// this as a miss instead of an error.
+    /// A deploy changes the value's encoding. The owner still runs the old version, so the caller cannot decode the owner's value. The
+    /// caller must treat that value as a miss instead of throwing an error.
     @Test func undecodableValuesAreLoadedByTheCaller() async throws {
         struct Unreadable: Error {}
         let old = ValueCodec<String>(name: "v", encode: { ByteBuffer(string: "1" + $0) }, decode: { String(buffer: $0) })

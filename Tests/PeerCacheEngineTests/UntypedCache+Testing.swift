@@ -1,7 +1,7 @@
 @testable import PeerCacheEngine
 
 extension UntypedCache {
-    /// Stores a value from another replica with the TTL that it has left.
+    /// Stores a value that was found on another replica, and keeps the value's remaining TTL.
     @discardableResult
     func applyReplicated(_ found: FoundValue, as key: HashedKey) -> Bool { applyReplicated(found, as: key, ttl: ttl(of: found)) }
 }

@@ -151,8 +151,8 @@ import PeerCacheTestTraits
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
                 for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
             }
-            // Peers of the first release build a page's key from the host and the path without a separator. Such keys are ambiguous, so a
-            // page that is stored under one must not be served.
+            // Peers of the first release build a page's key by joining the host and the path without a separator. Such keys are ambiguous,
+            // so the cache must not serve a page that has such a key.
             let policy = CachePolicy(
                 audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
             let old = Page(
@@ -233,7 +233,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A router and one of its groups can both have the middleware.
+    /// The middleware can be added both to a router and to one of the router's groups.
     @Test func nestedMiddlewareDoesNotWaitForItself() async throws {
         let gate = Gate()
         try await withPeers { peers in
@@ -250,7 +250,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Requests for a URL must not queue behind each other if its responses are uncacheable for any reason.
+    /// If a URL's responses cannot be cached, for whatever reason, then requests for that URL must not wait for each other.
     @Test func requestsForUncacheableURLsRunConcurrently() async throws {
         struct Broken: Error {}
         let gate = Gate()
@@ -357,7 +357,8 @@ import PeerCacheTestTraits
             #expect(try await !isCached("/y", credentials), "an anonymous page is not served to an authorized request")
             #expect(try await isCached("/silent"))
             #expect(try await !isCached("/silent", cookie))
-            // The private responses marked this URL as uncacheable. A shareable response clears the marker.
+            // After the private responses above, the cache has marked this URL as uncacheable. A response that may be shared removes that
+            // mark.
             _ = try await sites[0].send("/x")
             #expect(try await isCached("/x"))
         }
@@ -367,7 +368,7 @@ import PeerCacheTestTraits
         let gate = Gate(), names: [HTTPFields] = [[:], [.acceptLanguage: "de"], [.acceptLanguage: "en"], [.acceptLanguage: ""]]
         try await withSites(2) { request, _ in
             let language = request.headers[.acceptLanguage] ?? "none", call = try await gate.pass()
-            // The German page varies on one more header than the others.
+            // The `Vary` header of the German page lists one more request header than the other pages do.
             return Self.response(
                 "\(language) \(call)", "max-age=60", [.vary: language == "de" ? "Accept-Language, Accept" : "accept-language"])
         } _: { sites, caches in
@@ -441,7 +442,8 @@ import PeerCacheTestTraits
                     try await writer.finish(nil)
                 })
         } _: { sites, _ in
-            // Count the handler calls for three requests. A body of unknown length that turns out to be too large costs one extra call.
+            // Send three requests for each path and count the handler calls. If a body has an unknown length and turns out to be too large,
+            // the handler is called one extra time.
             for (path, calls) in [("/k10", 1), ("/u10", 1), ("/k11", 3), ("/u11", 4)] {
                 let before = gate.calls
                 for _ in 0..<3 {

@@ -39,14 +39,14 @@ import PeerCacheTestTraits
         func remove(_ key: String) async throws { try await cache.remove(Array(key.utf8)) }
     }
 
-    /// The driver uses both a session's hashed key and its plain key, which can have different owners.
+    /// The driver accesses a session through two keys, the hashed ID and the plain ID. These keys can have different owners.
     @Test func unresponsiveOwnerOfAlternativeKeyDoesNotFailSession() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
             let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, unresponsive = cluster.peers[2]
             try await cluster.settle()
             let cache = ByteCache(unresponsive, "persist").cache, routing = unresponsive.cluster.table.routing
             /// Returns session IDs for which the unresponsive peer owns exactly one of the two keys.
-            /// - Parameter hashed: If `true`, the peer owns the hashed key. Otherwise, it owns the plain key.
+            /// - Parameter hashed: If `true`, the unresponsive peer owns the hashed key. Otherwise, it owns the plain key.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
                     routing.isOwned(cache.hash(Array(id.utf8))) != hashed
@@ -87,7 +87,8 @@ import PeerCacheTestTraits
             #expect(stored.count == 1)
             for key in stored {
                 #expect(!String(decoding: key, as: UTF8.self).contains(id))
-                // The stored key must not work as a session ID either, because anyone with a dump could send it as a cookie.
+                // The stored key must not work as a session ID either. Otherwise, anyone with a dump of the cache could send that key as a
+                // cookie.
                 #expect(try await drivers[0].get(key: String(decoding: key, as: UTF8.self), as: String.self) == nil)
             }
             for peer in peers {

@@ -80,7 +80,7 @@ struct Site: Sendable {
     }
 }
 
-/// Counts the calls to a handler, and blocks them while it is closed.
+/// Counts the calls to a handler. While the gate is closed, the calls block.
 final class Gate: Sendable {
     private let state = Lock<(calls: Int, isOpen: Bool)>((0, true))
     var calls: Int { state.withLock { $0.calls } }

@@ -65,8 +65,8 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == .unlisted, "CoreDNS caches an unknown name for 30 s")
         _ = bench.advance(by: .seconds(6))
         #expect(bench.machine.bootstrapStatus == nil)
-        // After a failed lookup, the peer no longer knows whether the name exists, so it waits again. A name server that has just recovered
-        // may not list all peers yet.
+        // After a failed lookup, the peer no longer knows whether the name exists. The peer must then wait for the full time again, because
+        // a name server that has just recovered may not list all peers yet.
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.machine.bootstrapStatus == .undiscovered)
         _ = bench.handle(.nameUnknown)
@@ -77,7 +77,8 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == nil)
     }
 
-    /// A DNS response that omits this peer may have been cached before the peer started, so it may omit other new peers too.
+    /// If a DNS response omits this peer, the response may have been cached before this peer started. Such a response may omit other new
+    /// peers too.
     @Test(arguments: [true, false]) func peerWaitsUntilDiscoveryListsIt(isListedLater: Bool) throws {
         var configuration = GossipConfiguration()
         configuration.expectsOwnAddressInDiscovery = true
@@ -96,7 +97,8 @@ import PeerCacheTestTraits
         #expect(bench.machine.bootstrapStatus == nil)
     }
 
-    /// The names that could not be resolved may belong to other peers.
+    /// Discovery resolves only some of the names. The remaining names may belong to other peers, so the peer must not assume that it is
+    /// alone.
     @Test func partlyFailedDiscoveryDoesNotCountAsResponse() throws {
         let bench = try GossipBench()
         let effects = bench.handle(.discovered(seeds, failed: true))

@@ -53,7 +53,7 @@ import PeerCacheTestTraits
         network.heal()
         let took = network.advance(upTo: .seconds(15)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")
-        // Every peer was declared dead by the other side, and has refuted it.
+        // Each side of the partition declared the other side's peers dead. Every peer must have refuted the report of its own death.
         for process in network.processes { #expect(process.events.contains(.selfRefuted), "seed \(seed)") }
         network.advance(by: .seconds(30))
         #expect(network.agrees, "stays healed, seed \(seed)")
@@ -109,7 +109,7 @@ import PeerCacheTestTraits
         #expect(warnings.count == 1, "seed \(seed)")
     }
 
-    /// Two pairs of peers discover only each other, until a fifth peer discovers all four.
+    /// Four peers form two separate clusters of two. A fifth peer then discovers all four peers.
     @Test(arguments: [71, 72] as [UInt64]) func separateClustersMergeOnContact(seed: UInt64) throws {
         var network = GossipNetwork(seed: seed)
         for index in 0..<2 { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[0..<2])) }
@@ -135,7 +135,8 @@ import PeerCacheTestTraits
         for other in 1..<5 { #expect(network.streamCount(0, other) == 1, "seed \(seed)") }
     }
 
-    /// Two peers cannot reach each other. The third keeps both as members, and their status does not flap.
+    /// Two peers cannot reach each other, but a third peer can reach both. The third peer must keep both as members, and their status must
+    /// not flap.
     @Test(arguments: [91] as [UInt64]) func brokenLinkBetweenTwoPeersDoesNotFlap(seed: UInt64) throws {
         var network = try cluster(3, seed: seed)
         network.blocked = [[0, 1]]

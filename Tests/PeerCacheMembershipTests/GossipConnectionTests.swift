@@ -61,7 +61,8 @@ import PeerCacheTestTraits
 
     @Test func newConnectionReplacesUnresponsiveOne() throws {
         let bench = try GossipBench()
-        // Member 3 dialled this connection and has the lower ID. If the connection were responsive, it would be preferred to a duplicate.
+        // The machine would normally prefer this connection to a second one, because member 3 dialled it and has the lower ID. Here,
+        // however, the connection is unresponsive.
         let stuck = bench.accept(GossipBench.record(3))
         let effects = bench.advance(by: .milliseconds(1_400))
         let dial = try #require(effects.dialIDs.last)
@@ -82,8 +83,8 @@ import PeerCacheTestTraits
         #expect(bench.advance(by: .seconds(20)).dialled.isEmpty)
     }
 
-    /// The machine closes its outbound connection to member 3 as a duplicate. Member 3 has not noticed yet, and sends its goodbye on that
-    /// connection.
+    /// The machine closes its outbound connection to member 3 because the connection is a duplicate. Member 3 has not noticed yet, and
+    /// sends its goodbye on that connection.
     @Test func leavingGoodbyeOnClosedDuplicateMarksMemberLeft() throws {
         let bench = try GossipBench()
         let outbound = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
@@ -94,7 +95,7 @@ import PeerCacheTestTraits
         #expect(bench.handle(.connection(inbound, .closedByPeer(nil))).events.isEmpty)
     }
 
-    /// The other side may send a request before it learns that the connection was closed as a duplicate.
+    /// The machine closes a duplicate connection. The other peer may send a request on that connection before it notices the close.
     @Test func requestOnClosedDuplicateIsAnswered() throws {
         let bench = try GossipBench()
         let outbound = try #require(bench.handle(.discovered([GossipBench.record(3).address], failed: false)).dialIDs.first)
@@ -123,7 +124,7 @@ import PeerCacheTestTraits
         #expect(fetches(on: bench.accept(peer)))
     }
 
-    /// A protocol error is likely to recur as soon as the peers reconnect.
+    /// The delay must grow, because a protocol error is likely to recur as soon as the peers reconnect.
     @Test func redialDelayDoublesAfterEachProtocolError() throws {
         var configuration = GossipConfiguration()
         (configuration.period, configuration.freshDialsMax) = (.seconds(60), 0)  // Prevents probes from dialling.

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         return effects
     }
 
-    /// Resets the connection to member 7, and lets `others` respond to the pings with which the machine checks its own connectivity.
+    /// Resets the connection to member 7. The machine then checks its own connectivity by pinging other members, and `others` respond.
     private func breakConnection(_ bench: GossipBench, _ connections: [UInt64: ConnectionID], answering others: [UInt64])
         -> [GossipMachine.Effect]
     {
@@ -70,7 +70,7 @@ import PeerCacheTestTraits
         #expect(refuse(bench, answering: [], for: .milliseconds(200)).events == [.dead(peer.id, cause: .crashed)])
     }
 
-    /// A peer that gets no responses from any member may be the one that is partitioned.
+    /// If no member responds to a watcher, the watcher itself may be cut off from the cluster.
     @Test func isolatedWatcherDoesNotVote() throws {
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [])
@@ -83,13 +83,14 @@ import PeerCacheTestTraits
         let (bench, connections) = try bench([3, 7, 8])
         _ = breakConnection(bench, connections, answering: [3, 8])
         _ = refuse(bench, answering: [3, 8], for: .milliseconds(300))
-        // The member may have died after sending its part of the handshake, so it is pinged on the new connection.
+        // A completed handshake does not prove that the member is alive, because the member may have died right after sending its part. The
+        // machine therefore pings the member on the new connection.
         let connected = bench.handle(.connection(GossipMachine.inbound(50), .established(peer)))
         #expect(!connected.traces.contains(.caseClosed(peer.id)) && connected.accusations.isEmpty)
         let answered = bench.answer(connected, of: [7])
         #expect(answered.traces.contains(.caseClosed(peer.id)))
         #expect(answered.accusations.contains(Accusation(.objection, peer.id, incarnation: 1)))
-        // No new crash vote on the member opens for 30 s.
+        // For the next 30 s, the machine starts no new crash vote about this member.
         #expect(bench.handle(.connection(GossipMachine.inbound(50), .resetByPeer)).traces.isEmpty)
         _ = vote(bench, 3, connections)
         _ = vote(bench, 8, connections)

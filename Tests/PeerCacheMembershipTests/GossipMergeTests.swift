@@ -5,7 +5,7 @@ import PeerCacheTestTools
 import Testing
 import PeerCacheTestTraits
 
-/// Tests precedence, refutation, purging and invalid messages. The machine under test has ID 5, and member 3 sends it updates about 7.
+/// Tests precedence, refutation, purging and invalid messages. The machine under test has ID 5. Member 3 sends it updates about member 7.
 @Suite(.parallel) struct GossipMergeTests {
     private let sender = GossipBench.id(3)
 
@@ -127,7 +127,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .alive)
     }
 
-    /// A death reported by a full sync is verified first, so that healing a partition does not remove live members.
+    /// If a full sync reports that a member is dead, the machine only suspects that member at first. Otherwise, the full sync after a
+    /// partition would remove live members.
     @Test func deathReportInFullSyncBecomesSuspicion() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
@@ -187,7 +188,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(answer, from: sender, on: connection)).events == [.refuted(claim.id)])
     }
 
-    /// The update suggests that another process uses this peer's ID. Gossip cannot prove that, so the machine only emits a warning.
+    /// The machine receives an update about itself that it cannot refute. Another process may be using the same ID. Gossip cannot prove
+    /// that, so the machine only emits a warning.
     @Test func irrefutableUpdateAboutSelfEmitsDuplicateSuspected() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(1, .left), (.max, .dead)] {
             let bench = try GossipBench()
@@ -199,8 +201,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The record suggests that another process uses this peer's ID. Gossip cannot prove that, so the machine keeps its ID and dials the
-    /// reported address to check.
+    /// The machine receives a record that has its own ID but a different address. Another process may be using the same ID. Gossip cannot
+    /// prove that, so the machine keeps its ID and dials the reported address to check.
     @Test func unknownRecordWithOwnIDTriggersDial() throws {
         for (incarnation, status): (UInt32, MemberStatus) in [(9, .alive), (9, .dead), (1, .alive)] {
             let bench = try GossipBench()
@@ -310,7 +312,8 @@ import PeerCacheTestTraits
         #expect(!events.contains(.isolated))
     }
 
-    /// All peers, including this one, restarted at the same addresses. Their old IDs become suspect, but no peer is actually missing.
+    /// All peers, including this one, have restarted at the same addresses with new IDs. The machine suspects the old IDs, but no peer is
+    /// actually missing.
     @Test func oldIDsOfRestartedPeersDoNotCauseIsolation() throws {
         let bench = try GossipBench()
         let connections = [3, 7].map { bench.accept(GossipBench.record($0)) }
@@ -342,7 +345,8 @@ import PeerCacheTestTraits
         #expect(!events.contains(.isolated) && events.contains(.leaving(GossipBench.id(10))))
     }
 
-    /// One message adds 300 members to a table that is full of departed ones. Each new member displaces the oldest departed member.
+    /// The member table is full of departed members, and one message adds 300 new members. Each new member displaces the oldest departed
+    /// member.
     @Test func newMembersDisplaceOldestDepartedInFullTable() throws {
         var configuration = GossipConfiguration()
         configuration.departedMax = configuration.membersMax

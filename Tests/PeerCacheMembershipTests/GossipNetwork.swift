@@ -133,13 +133,14 @@ struct GossipNetwork {
     func placed(_ process: Int) -> [PeerID] { view(process).placed.map(\.id) }
     func status(of member: Int, at process: Int) -> MemberStatus? { view(process).member(processes[member].id)?.status }
 
-    /// Whether all running processes have the same digest, and their placed members are exactly the running processes.
+    /// Whether the views of all running processes agree. They must have the same digest, and each view must assign slots to exactly the
+    /// running processes.
     var agrees: Bool {
         let expected = up.map { processes[$0].id }.sorted()
         return up.allSatisfy { placed($0) == expected && view($0).digest == view(up[0]).digest }
     }
 
-    /// Returns the number of streams between two processes that are open at both ends.
+    /// Returns the number of streams between two processes. A stream counts only if both of its ends are open.
     func streamCount(_ one: Int, _ other: Int) -> Int {
         streams.count { $0.isOpen == [true, true] && $0.processes.sorted() == [one, other].sorted() }
     }

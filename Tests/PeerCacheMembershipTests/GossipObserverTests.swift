@@ -3,7 +3,7 @@ import PeerCacheMembership
 import Testing
 import PeerCacheTestTraits
 
-/// Tests both sides of the observer protocol. The machine under test has ID 5, 3 is a member, and 20 is an observer.
+/// Tests both sides of the observer protocol. The machine under test has ID 5. Peer 3 is a member, and peer 20 is an observer.
 @Suite(.parallel) struct GossipObserverTests {
     private let peer = GossipBench.record(3)
     private let observer = GossipBench.id(20)
@@ -92,7 +92,8 @@ import PeerCacheTestTraits
         #expect(bench.advance(by: .seconds(2)).dialled.count >= 2)
     }
 
-    /// This happens if the whole cluster was replaced while the observer was disconnected.
+    /// A member that the observer knows is missing from the summaries that the observer receives. This can happen if the whole cluster was
+    /// replaced while the observer was disconnected.
     @Test func observerDropsMembersMissingFromSummaries() throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)
@@ -110,8 +111,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == nil && bench.status(3) == .alive)
     }
 
-    /// The observer knows of a member that died at time 15. The observer must purge that member only if the peer that it polls reports a
-    /// purge cutoff later than 15.
+    /// The observer knows of a member that died at time 15. The peer that the observer polls reports a purge cutoff. The observer must
+    /// purge the dead member only if that cutoff is later than 15.
     @Test(arguments: [UInt64(10), 20]) func observerAdoptsPeersPurgeCutoff(cutoff: UInt64) throws {
         let bench = try GossipBench(configuration: Self.observing)
         let dial = try #require(bench.handle(.discovered([peer.address], failed: false)).dialIDs.first)

@@ -101,7 +101,8 @@ import PeerCacheTestTraits
         let alone = try time(confirmedBy: [8]), twice = try time(confirmedBy: [8, 9]), full = try time(confirmedBy: [8, 9, 10, 11])
         let repeated = try time(confirmedBy: [8, 8, 8])
         #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
-        // The machine's own failed probe eventually confirms the suspicion too, so `twice` may be as short as `full`.
+        // The machine adds a confirmation of its own when its probe fails. The time with two accusers may therefore be as short as the time
+        // with four.
         #expect(twice >= full && twice < alone, "\(full) \(twice) \(alone)")
         #expect(repeated == alone, "repeated accusations by one peer are not confirmations")
     }
@@ -121,7 +122,7 @@ import PeerCacheTestTraits
         #expect(refused.sent(to: 3).contains { if case .nack(79, _) = $0 { true } else { false } })
     }
 
-    /// After many restarts, most table entries are departed members. Relays must still be found among the present ones.
+    /// After many restarts, most table entries are departed members. The machine must still find current members that can relay its probes.
     @Test func relaysAreFoundAmongManyDepartedMembers() throws {
         let (bench, connections) = try bench([3, 7])
         let dead = (100..<400).map { (number: UInt64) in
@@ -139,7 +140,8 @@ import PeerCacheTestTraits
         #expect(failed > 0 && relayed >= failed, "\(relayed) of \(failed)")
     }
 
-    /// If the relays do not even send nacks, the machine itself may be at fault. It lengthens its probe period until a member responds.
+    /// If the relays do not even send nacks, the machine itself may be at fault. The machine then lengthens its probe period until a member
+    /// responds.
     @Test func missingNacksDegradeLocalHealth() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
         var starts: [Instant] = [], last: PeerID?
@@ -155,8 +157,8 @@ import PeerCacheTestTraits
         #expect(starts.count <= 6, "a period of up to eight seconds instead of one: \(starts.count)")
     }
 
-    /// If a member's frames are rejected, each of its connections closes immediately. Probing that member after every close would leave no
-    /// probes for the other members.
+    /// If a member's frames are rejected, every connection to that member closes immediately. The machine must not probe the member after
+    /// every close, because it would then never probe the other members.
     @Test func repeatedTimeoutsDoNotStarveOtherProbes() throws {
         let (bench, _) = try bench([3, 7, 8])
         var probed: [PeerID: Int] = [:]

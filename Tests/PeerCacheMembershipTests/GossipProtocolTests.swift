@@ -69,8 +69,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.discovered(many, failed: false)).traces == [.candidatesDropped(4)])
     }
 
-    /// When a dial reaches the machine itself, the address must be retried later. It may belong to a proxy that picks another peer next
-    /// time, and it may be the only address that discovery returns.
+    /// If the machine dials an address and reaches itself, it must retry that address later. The address may belong to a proxy that picks
+    /// another peer next time. Discovery may also return no other address.
     @Test func ownAddressIsSkippedAndRetriedLater() throws {
         let bench = try GossipBench()
         let proxy = GossipNetwork.address(20)
@@ -129,7 +129,7 @@ import PeerCacheTestTraits
         #expect(digests(bench.handle(.command(.sync(with: peer.id)))) == 0, "not twice within 200 ms")
     }
 
-    /// A full sync that one of two machines starts leaves both with the same table.
+    /// One of two machines starts a full sync. Afterwards, both machines must have the same table.
     @Test func fullSyncMakesTablesEqual() throws {
         let one = try GossipBench(5), other = try GossipBench(7)
         let first = one.accept(peer), second = other.accept(GossipBench.record(5))
@@ -275,8 +275,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .alive && bench.status(8) == .alive)
     }
 
-    /// A new member appears at an old member's address. The old member is alive, but answers its challenge too late and is declared dead.
-    /// After the old member has returned, it must not be declared dead again.
+    /// A new member appears at an old member's address. The old member is alive, but it answers its challenge too late and is declared
+    /// dead. The old member then returns, and must not be declared dead again.
     @Test func returnOfReplacedMemberEmitsAddressConflict() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
@@ -372,8 +372,8 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(.updates(placement: 0, [update]), from: peer.id, on: dial.id)).events == [.returned(back)])
     }
 
-    /// A paused member resumes and finds a suspicion in its socket buffers. It refutes the suspicion without knowing that it was also
-    /// declared dead.
+    /// A paused member resumes and reads a message that says that it is suspected. The member refutes the suspicion, but does not know that
+    /// it has also been declared dead.
     @Test func returningMemberReceivesItsDeathReport() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))

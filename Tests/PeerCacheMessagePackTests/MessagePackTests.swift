@@ -52,7 +52,7 @@ private final class Tree: Codable {
     var child: Tree?
 }
 
-/// A recursive value in which each level encodes as an object and an array.
+/// A recursive value. Each level of recursion is encoded as two nested containers, an object and an array.
 private struct Nest: Codable {
     var inner: [Nest] = []
 
@@ -137,7 +137,8 @@ private struct Ladder: Encodable {
         #expect(throws: DecodingError.self) { try MessagePackDecoder.decode(Tree.self, from: deep) }
     }
 
-    /// Without a limit, the encoder would store values that cannot be decoded, and a few thousand levels would crash the process.
+    /// Without a nesting limit, the encoder would accept values that the decoder rejects. A value with a few thousand levels would even
+    /// crash the process.
     @Test func encodingRejectsExcessiveNesting() throws {
         for codec in [ValueCodec<Nest>.json, .messagePack] {
             for levels in [1, 200, 255] { _ = try codec.decode(codec.encode(Nest(levels: levels))) }

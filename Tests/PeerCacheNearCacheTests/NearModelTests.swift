@@ -4,14 +4,14 @@ import PeerCacheTestTools
 import Testing
 import PeerCacheTestTraits
 
-/// Runs random operations against both the store and a dictionary that never evicts. The store may miss if an eviction could explain it,
+/// Runs random operations against both the store and a dictionary that never evicts. The store may miss a key that it could have evicted,
 /// but it must never return a wrong value.
 @Suite(.realTime) struct NearModelTests {
     struct Entry {
         var value: Int, stamp: UInt64, expires: UInt64
     }
 
-    /// The reference model. Like the store, it keeps one watermark for each value of the hash's top 12 bits.
+    /// The reference model. Like the store, the model groups keys by the top 12 bits of their hash, and keeps one watermark per group.
     struct Model {
         var entries: [String: Entry] = [:]
         var watermarks: [UInt64: UInt64] = [:]

@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         #expect(near.invalidate(key, upTo: 9, hash: hash) && near.get(key, hash: hash) == nil && near.get(other, hash: hash) == 2)
     }
 
-    /// Every byte of an inline key must be compared, whichever word of the record it is packed into.
+    /// A record packs an inline key into several words. A lookup must compare every byte in all of these words.
     @Test func keysThatDifferInOneByteAreDistinct() {
         for length in 1...24 {
             let near = NearFixture(), bytes = (0..<length).map { UInt8(97 + $0) }
@@ -185,7 +185,8 @@ import PeerCacheTestTraits
         #expect(retained == 20 && near.store.usage.entries == 400)
     }
 
-    /// Frequently used keys stay cached even if they are not read during a scan of cold keys. Plain CLOCK or LRU eviction would lose them.
+    /// Frequently used keys must stay cached during a scan of cold keys, even if they are not read until the scan ends. Plain CLOCK or LRU
+    /// eviction would lose the frequently used keys.
     @Test(arguments: [1, 16]) func scanOfColdKeysDoesNotFlushStore(shards: Int) {
         let near = NearFixture(entries: 800, cost: 1 << 30, shards: shards)
         for round in 0..<4 {
@@ -195,7 +196,7 @@ import PeerCacheTestTraits
         for key in 0..<4000 { near.insert("cold \(key)", key) }
         let retained = (0..<400).filter { (key: Int) in near.get("hot \(key)") != nil }.count
         #expect(retained >= 300, "\(retained) of 400")
-        // New keys are admitted once they are used often.
+        // A new key is admitted after it has been used often enough.
         for _ in 0..<8 { for key in 0..<50 where near.get("new \(key)") == nil { near.insert("new \(key)", key) } }
         let admitted = (0..<50).filter { (key: Int) in near.get("new \(key)") != nil }.count
         #expect(admitted >= 45, "\(admitted) of 50")
@@ -210,7 +211,7 @@ import PeerCacheTestTraits
         #expect(near.store.usage.entries == 2)
     }
 
-    /// At most 64 keys with the same hash fit, and they displace at most that many other keys.
+    /// The store holds at most 64 keys with the same hash. These keys therefore displace at most 64 other keys.
     @Test func collidingKeysDisplaceBoundedNumberOfOtherKeys() {
         let count = Tracked.Count()
         let near = NearFixture(entries: 100_000, cost: 1 << 30, shards: 1)
@@ -221,7 +222,7 @@ import PeerCacheTestTraits
         }
         let retained = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
         #expect(retained >= 500 - 64 && count.value <= 64 && near.store.usage.entries == retained + count.value)
-        // Add more entries, so that the index grows while it contains the long probe sequence.
+        // The colliding keys form a long probe sequence. Add more entries, so that the index has to grow while it contains that sequence.
         for key in 500..<3000 { near.insert("ordinary \(key)", key) }
         let cached = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
         #expect(cached == count.value && cached > 0)

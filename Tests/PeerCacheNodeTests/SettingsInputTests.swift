@@ -10,7 +10,8 @@ import Testing
 @testable import peercache_node
 import PeerCacheTestTraits
 
-/// Checks that common spellings and editor artifacts in settings either work as intended or produce a message that names the cause.
+/// Tests settings that use common alternative spellings, or that contain stray characters from an editor. Each setting must either work as
+/// intended or produce a message that names the problem.
 @Suite(.parallel) final class SettingsInputTests {
     private static let secret = "0123456789abcdef0123456789abcdef"
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
@@ -129,8 +130,8 @@ import PeerCacheTestTraits
         #expect(found.admin == nil && found.security != nil && warnings == [])
     }
 
-    /// Stray characters must stay in the cluster name, because the running peers may have the same characters in theirs. Removing the
-    /// characters would split the cluster during a rolling deploy.
+    /// Stray characters must stay in the cluster name, because the running peers may already use the name with those characters. Removing
+    /// the characters would then split the cluster during a rolling deploy.
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)

@@ -62,8 +62,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A deploy changes a cache from primary-backup to strict. A peer on the old version replays a write that an owner acknowledged before
-    /// dying. The strict cache must remove the key's older value.
+    /// A deploy changes a cache from primary-backup to strict. An owner acknowledges a write and dies, and a peer that still runs the old
+    /// version replays that write. The strict cache must then remove the key's older value.
     @Test func writeAcknowledgedInPrimaryBackupModeRemovesOlderValues() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
             let key = caches[0].untyped.key(1.keyBytes)
@@ -184,7 +184,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A permanent rejection by the voters ends the write at once instead of being retried until the deadline.
+    /// If the voters reject a write permanently, the write must fail at once. It must not be retried until the deadline.
     @Test func writeIsNotRetriedIfVotersCannotStoreTheValue() async throws {
         try await withCluster(
             of: 3,

@@ -12,10 +12,10 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A call has a single deadline, which retries and placement changes must not extend.
+/// Tests that a call has a single deadline, which retries and placement changes do not extend.
 ///
-/// The tests count requests instead of measuring time, so they are reliable on a busy machine. A slow machine sends fewer requests, whereas
-/// a wrongly extended deadline causes more.
+/// The tests count requests instead of measuring time, so they are reliable on a busy machine. A slow machine can only lower the request
+/// count, whereas a wrongly extended deadline raises the count.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
     enum Call: CaseIterable {
         case get, getIfPresent, set, update
@@ -135,7 +135,7 @@ import PeerCacheTestTraits
             let id = request.id, kind = request.kind, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
             Task {
                 try await ClusterClock.sleep(for: delay)
-                // An owner refuses the keys of a `setMany` one by one.
+                // To refuse a `setMany`, an owner responds with `.ok` and marks each refused key in the response body.
                 var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
                 refusal.placement = peer.cluster.table.routing.digest
                 [1, 1 as UInt8].withUnsafeBytes { refused in
@@ -154,7 +154,7 @@ import PeerCacheTestTraits
     }
 
     /// With `ackedBy: 2`, the keys are written individually. The test writes one more key than the concurrency limit allows, so the last
-    /// write cannot start until another has finished.
+    /// write cannot start until an earlier write has finished.
     @Test func individualWritesOfSetManyShareOneDeadline() async throws {
         let width = LoadLimiter.maxConcurrency, received = Lock(0)
         try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
@@ -227,7 +227,7 @@ import PeerCacheTestTraits
             with: LockReply(valueBytesMax: 1 << 20, values: [VersionedValue(found: found, latestKnownStamp: .zero)]).encoded())
     }
 
-    /// Locks key 1, and sleeps until `elapsed` after the lock's deadline.
+    /// Locks key 1, and then sleeps until the lock's deadline has been exceeded by `elapsed`.
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
         let locked = try await LockedKeys(
@@ -257,8 +257,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A transaction that is past its deadline skips an unresponsive owner. Otherwise, each key of a large transaction would wait for its
-    /// own attempts to time out.
+    /// A transaction that is past its deadline skips an unresponsive owner. Otherwise, a large transaction would wait for separate timeouts
+    /// for each of its keys.
     @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
         defer { group.shutdownGracefully { _ in } }
@@ -279,8 +279,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Locking a key can take extra requests: one to complete a pending removal of the key, and one to fetch a large value. Both must use
-    /// the lock's deadline.
+    /// Locking a key can take two extra requests. One completes a pending removal of the key, and the other fetches a large value. Both
+    /// requests must use the lock's deadline.
     @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
         let large = FoundValue(
             bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)

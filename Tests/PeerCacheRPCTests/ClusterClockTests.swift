@@ -7,9 +7,9 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests a peer with a wrong clock that joins a cluster that is more than a minute old.
+/// Tests a join by a peer whose clock is wrong. The cluster has already been running for more than a minute.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ClusterClockTests {
-    /// The peer writes and clears the cache before it joins. The stamps of those operations must not override later writes.
+    /// Before the peer joins, it writes to the cache and clears the cache. The stamps of those operations must not override later writes.
     @Test(arguments: [3600, -3600]) func peerWithASkewedClockJoinsAndWorks(seconds: Int64) async throws {
         let wrong = ClusterClock(wall: { UInt64(Int64(ClusterClock.wallMilliseconds) + seconds * 1000) })
         let first = try CachePeer(configuration: testConfiguration(), me: .random(), clock: ClusterClock(ageMilliseconds: 3_600_000))

@@ -9,8 +9,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct PeerLifecycleTests {
-    /// Web frameworks hide the error that an unstarted peer throws. Without a logged warning, the only symptom would be that each request
-    /// takes two seconds.
+    /// A peer that was never started throws an error, but web frameworks hide that error. Without a warning in the log, the only symptom
+    /// would be that each request takes two seconds.
     @Test func usingAPeerThatWasNeverRunIsLoggedOnce() async throws {
         let log = RecordedLog()
         let peer = try CachePeer(

@@ -33,8 +33,8 @@ import Testing
         var ping = RedisCommands()
         ping.append("PING")
 
-        // If the connection never resumed the caller, cancellation could not end the wait either. Run the caller in its own task, and wait
-        // for a promise that has a timeout.
+        // If a bug kept the connection from resuming the caller, the test would hang, even after cancellation. To prevent that, run the
+        // caller in its own task and wait for a promise that has a timeout.
         let loop = group.next(), replies = loop.makePromise(of: [RedisReply].self)
         let caller = replies.completeWithTask { [ping] in try await connection.send(ping) }
         let timeout = loop.scheduleTask(in: .seconds(20)) { replies.fail(CallerWasNotResumed()) }

@@ -64,7 +64,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In this fixture the database is down, and one peer has crashed recently enough that a restart is still expected.
+    /// In this fixture, the database is down and one peer has crashed. The crash is recent, so the cluster still expects that peer to
+    /// restart.
     @Test func failuresWithOneCauseShareOneFinding() throws {
         let findings = ClusterFixture.failing.status.findings
         #expect(findings.map(\.title) == ["Loads are failing in 2 caches", "web-3 died"])

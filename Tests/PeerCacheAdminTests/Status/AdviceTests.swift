@@ -5,7 +5,8 @@ import Testing
 @testable import PeerCacheAdmin
 import PeerCacheTestTraits
 
-/// Each kind of advice appears when the statistics call for it, names a remedy and can be silenced.
+/// Tests that each kind of advice appears when the statistics show its problem. The advice must name a remedy, and it must be possible to
+/// silence the advice.
 @Suite(.parallel) struct AdviceTests {
     private func status(_ change: (inout PeerStatus) -> Void) -> ClusterStatus {
         var status = ClusterFixture.three.status
@@ -66,8 +67,8 @@ import PeerCacheTestTraits
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
-    /// Two kinds of read are not hits: reads that run a loader (60 of the 100 in `loaded`), and misses in a cache without a loader (50 in
-    /// `sessions`). The total must exclude both kinds.
+    /// The total must exclude two kinds of read that are not hits. In `loaded`, 60 of the 100 reads ran the loader. In `sessions`, which
+    /// has no loader, 50 reads missed.
     @Test func totalHitsAreTheSumOfPerCacheHits() {
         var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
         (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)

@@ -82,7 +82,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A key that is stored for the whole duration of a listing appears at least once.
+    /// If a key stays in the cache from the start of a listing to its end, the listing must include that key at least once.
     @Test func listingMissesNoKeyWhilePeersJoinAndLeave() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }

@@ -76,7 +76,8 @@ import PeerCacheTestTraits
         try await expect(.undecodable, of: cache, keys: 0..<20)
     }
 
-    /// No peer has died, so no miss may count as lost. This also applies to caches without a loader and to strict caches.
+    /// No peer has died, so no miss may be counted as a lost value. The test covers a cache without a loader, and strict caches with and
+    /// without a loader.
     @Test func neverStoredKeysDoNotCountAsLost() async throws {
         let strict = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in

@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A deploy gives a cache another name and type. Peer 0 runs the old program, and peer 1 runs the new one.
+/// Tests a deploy that changes the name and type of a cache. Peer 0 runs the old program, and peer 1 runs the new one.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ReplacedCacheTests {
     private static let keys = Array(0..<20)
 

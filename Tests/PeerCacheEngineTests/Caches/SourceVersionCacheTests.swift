@@ -32,7 +32,8 @@ import PeerCacheTestTraits
                 try await caches[key % 3].set(key, new)
                 try await caches[(key + 1) % 3].set(key, old)
                 for cache in caches { #expect(try await cache.get(key) == new) }
-                // After a removal at version 3, the database replica's old row is returned but never stored.
+                // After a removal at version 3, the loader reads an old row from the database replica. The cache returns that row but does
+                // not store it.
                 try await caches[(key + 2) % 3].remove(key, sourceVersion: 3)
                 for cache in caches { #expect(try await cache.get(key) == old) }
                 let before = loads(peers)

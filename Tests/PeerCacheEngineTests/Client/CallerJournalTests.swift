@@ -7,7 +7,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests the journal in which a caller tracks its writes until they are replicated, so that it can replay them if the owner dies.
+/// Tests the caller's journal. A caller keeps each write in the journal until the write is replicated, so that the caller can replay the
+/// write if the owner dies.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CallerJournalClusterTests {
     private func caches(_ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero)) async throws -> [Cache<Int, String>] {
         let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: options) }

@@ -5,7 +5,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that large values are queued when they exceed the limit on bytes in flight to one peer, which is 2 MiB here.
+/// Tests the limit on the bytes that may be in flight to one peer, which is 2 MiB here. Large values that would exceed the limit must be
+/// queued.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(3))) struct LargeValueTests {
     private static let bytes = 300_000
 
@@ -80,7 +81,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Transferring all values takes longer than the timeout for a voter's response. The queued reads must not become misses.
+    /// Transferring all the values takes longer than the timeout for a voter's response. A read that waits in the queue for that long must
+    /// not be reported as a miss.
     @Test func largeStrictReadsAreQueued() async throws {
         try await withReader { _, cache, ids in
             let readFailures = await failures((0..<500).map { ids[$0 % ids.count] }) { try await cache.get($0)?.count == 1_000_000 }
@@ -88,7 +90,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// If the requests were not cancelled, their values would still be sent and would delay the values that other callers are waiting for.
+    /// Cancelling a read must also cancel its requests. Otherwise, the voters would still send the values, which would delay the reads of
+    /// other callers.
     @Test func cancellingStrictReadsCancelsTheirRequests() async throws {
         try await withReader { peer, cache, ids in
             let reading = (0..<3000).map { number in Task { try await cache.get(ids[number % ids.count]) } }

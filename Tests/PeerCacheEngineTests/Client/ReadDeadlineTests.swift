@@ -11,8 +11,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that a read gives up at its deadline. The exception is a responsive owner that may be loading the value: the read keeps waiting
-/// for that owner.
+/// Tests that a read gives up at its deadline. There is one exception. If the owner is responsive, it may be loading the value, so the read
+/// keeps waiting.
 ///
 /// A busy machine can change the outcome of one read, so each test may need several attempts.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ReadDeadlineTests {
@@ -40,8 +40,7 @@ import PeerCacheTestTraits
         return hasWaited.withLock { $0 }
     }
 
-    /// The owner stalls, but too briefly for the connection to declare it unresponsive. Only the call's deadline can therefore end the
-    /// read.
+    /// The owner stalls, but not for long enough to be declared unresponsive. Only the read's own deadline can therefore end the read.
     @Test(arguments: [false, true]) func readGivesUpOnAnUnresponsiveOwner(isRetry: Bool) async throws {
         try await eventually("the read gives up") {
             let refuses = Lock(isRetry)

@@ -18,8 +18,8 @@ import PeerCacheTestTraits
         do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
     }
 
-    /// The test keeps the unreachable owner in the cluster. Otherwise, a new owner would take over, know that the values are lost, and
-    /// report a miss.
+    /// The unreachable owner must stay a member during this test. If it were removed, a new owner would take over. The new owner would know
+    /// that the values are lost, so it would report a miss.
     @Test func unreachableOwnerIsNotAMissWithThrowsIfUnreachable() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .milliseconds(500) }) { peer in
             func cache(_ name: String, throwing: Bool) -> Cache<Int, String> {
@@ -82,8 +82,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer ignores takeover requests whose deadline has passed. On a busy machine, answering them could delay newer requests until those
-    /// expire too.
+    /// A peer ignores takeover requests whose deadline has passed. On a busy machine, answering these requests could delay newer requests
+    /// for so long that the newer requests expire too.
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()

@@ -161,8 +161,8 @@ import PeerCacheTestTraits
         try await withOwner(requestTimeout: timeout, script: { _ in status }) { _, cache, _, _ in try await expectBoth(code, cache) }
     }
 
-    /// If the owner's clock is ahead, a new write can look too old to the owner. The rejection advances the caller's clock, so the retry is
-    /// accepted.
+    /// If the owner's clock is ahead, a new write can look too old to the owner. The owner's rejection advances the caller's clock, so the
+    /// owner accepts the retry.
     @Test func writeRejectedAsTooLateIsRetried() async throws {
         let answers = Lock<[ResponseStatus]>([])
         let script: ScriptedPeer.Script = { _ in answers.withLock { $0.popLast() } }
@@ -176,7 +176,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The caller owns the key and its replica never acknowledges. The write is visible locally, but it could still be lost.
+    /// The caller owns the key, and the key's other replica never acknowledges the write. The write is visible locally, but it could still
+    /// be lost.
     @Test func writeWithTooFewAcknowledgementsIsIndeterminate() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(100) }) { peers in
             try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in

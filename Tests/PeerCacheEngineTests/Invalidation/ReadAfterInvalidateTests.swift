@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// After `invalidate` has returned, the calling process does not read the old value.
+/// Tests that a process cannot read the old value after its own call to `invalidate` has returned.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct ReadAfterInvalidateTests {
     enum Target: CaseIterable { case keys, tag }
 
@@ -91,8 +91,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// All requests of a tag removal share one deadline. The responsive members must receive the removal before that deadline, even though
-    /// one member is paused.
+    /// A tag removal sends a request to every member, and these requests share one deadline. One member is paused, but the other members
+    /// must still receive the removal before the deadline.
     @Test func unresponsiveMemberDoesNotBlockRemovalAtOtherMembers() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(1) }) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }

@@ -10,7 +10,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A tag removal affects the values that have the tag, and nothing else.
+/// Tests that a tag removal affects only the values that have the tag.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct TagIsolationTests {
     private static let keys = Array(0..<30)
 
@@ -107,7 +107,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A peer that removes a tag skips the members that it believes are dead, so a partitioned member misses the removal.
+    /// A tag removal is not sent to members that are believed to be dead, so a partitioned member misses the removal.
     @Test func returningPeerLearnsTheRemovalsThatItMissed() async throws { try await returningPeer(laterRemovals: 0) }
 
     /// While one peer is partitioned, a tag is removed. Many removals in another cache then push that removal out of the tag removal log.
@@ -120,7 +120,7 @@ import PeerCacheTestTraits
             try await cluster.settle()
             for key in Self.keys { try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : []) }
             try await cluster.divide([cluster.peers[2]])
-            // Wait for the periodic timer on which the other peers record that the partitioned member is absent.
+            // The other peers record absent members only periodically. Wait until they have recorded the partitioned member.
             try await ClusterClock.sleep(for: .milliseconds(500))
             try await caches[0].removeAll(tagged: "red")
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))

@@ -30,8 +30,8 @@ import PeerCacheTestTraits
     }
     private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
 
-    /// The placement changes during a load. Another peer could have owned the key, written it and left in the meantime, so the loaded value
-    /// may be stale.
+    /// The placement changes during a load. The loaded value may then be stale, because another peer could have taken over the key, written
+    /// a new value and left again.
     @Test func loadThatOutlivesItsPlacementIsReturnedButNotStored() async throws {
         let keys = 0..<40
         let mayReturn = Lock(false), isOld = Lock(true), loads = Lock((old: 0, new: 0))
@@ -62,7 +62,7 @@ import PeerCacheTestTraits
                     let value = try await waiter.value
                     #expect(value == "old \(id)")
                 }
-                // Either peer may be a replica of any key, and neither has stored a result of the old loads.
+                // Check both peers, because either one may be a replica of the key. Neither peer may have stored the result of an old load.
                 for id in keys { for cache in [first, second] { #expect(cache.peek(id)?.hasPrefix("old") != true) } }
                 for id in keys.suffix(20) { try await second.expect(id, "new \(id)") }
             }
@@ -70,8 +70,8 @@ import PeerCacheTestTraits
         #expect(loads.withLock { $0.old } == keys.count && loads.withLock { $0.new } == keys.count)
     }
 
-    /// A key moves to a new owner between a miss and its load. The former owner has no loader, but it must redirect the read instead of
-    /// reporting a miss.
+    /// A read misses, and the key moves to a new owner before the load starts. The former owner must redirect the read. It must not report
+    /// a miss just because it has no loader.
     @Test func loadAtFormerOwnerIsRedirected() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
@@ -142,7 +142,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// One load starts before a removal and one after it. Only the second is stored, whichever finishes first.
+    /// One load starts before a removal, and a second load starts after the removal. Only the second load's result may be stored,
+    /// regardless of which load finishes first.
     @Test(arguments: [[0, 1], [1, 0]]) func onlyLoadStartedAfterRemovalIsStored(order: [Int]) async throws {
         let loader = ManualLoader()
         try await withCluster(of: 2) { peers in

@@ -7,7 +7,7 @@ import PeerCacheTestTraits
 
 /// Tests `getMany` with keys that are not cached and must be loaded.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ManyLoadsTests {
-    /// Counts loads, both in total and at peak concurrency.
+    /// Records the total number of loads, and the largest number of loads that ran at the same time.
     private final class Gauge: Sendable {
         private let state = Lock((running: 0, most: 0, all: 0))
         var peak: Int { state.withLock { $0.most } }
@@ -37,8 +37,8 @@ import PeerCacheTestTraits
         return (caches, gauges)
     }
 
-    /// An owner limits its concurrent loads because its pool of database connections is limited. A load that waited longer than
-    /// `loadTimeout` for a connection would fail.
+    /// An owner limits its concurrent loads because it has only a limited number of database connections. Without the limit, a load could
+    /// wait longer than `loadTimeout` for a connection and fail.
     @Test func eachOwnerLimitsConcurrentLoads() async throws {
         try await withCluster(of: 3) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
@@ -72,7 +72,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Loads that have not started by the time of the cancellation never start.
+    /// After `getMany` is cancelled, no more of its loads may start.
     @Test func cancellingGetManyCancelsItsLoads() async throws {
         try await withCluster(of: 2) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .seconds(1)) }

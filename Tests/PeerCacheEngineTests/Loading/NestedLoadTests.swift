@@ -16,7 +16,8 @@ import PeerCacheTestTraits
 
     // MARK: Near-cache entries
 
-    /// A cache whose key 1 is "new" at its owner and still "old" in the near cache, as if the invalidation were in transit.
+    /// Returns a cache in which key 1 has the value "new" at its owner. The near cache still has the value "old", as if the invalidation
+    /// had not arrived yet.
     private func productsWithStaleNearEntry(_ peer: CachePeer) async throws -> Cache<Int, String> {
         let products = peer.cache("products", key: Int.self, value: String.self, options: .init(nearFor: .seconds(600), nearSampling: 0))
         try await products.set(1, "old")

@@ -7,7 +7,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests what a read returns when the loader succeeds, is slow, fails or is missing, following the table in `Loading.md`.
+/// Tests what a read returns if the loader succeeds, is slow or fails, or if there is no loader. The cases follow the table in
+/// `Loading.md`.
 @Suite(.simulated) struct StaleTests {
     typealias Fixture = LoadingFixture
     typealias Kind = LoadingFixture.Kind
@@ -85,7 +86,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The key is removed while a load continues in the background, after its readers got the stale value.
+    /// A read returns the stale value, and its load continues in the background. The test removes the key while that load is running.
     @Test(arguments: Kind.allCases) func removalDiscardsResultOfRunningRefresh(kind: Kind) async throws {
         try await Fixture.with(kind, { $0.softTimeout = .zero }) { fixture in
             fixture.source.answers(.hang)

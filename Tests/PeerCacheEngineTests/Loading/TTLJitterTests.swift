@@ -12,7 +12,8 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct TTLJitterTests {
     private static let keys = Array(0..<120)
 
-    /// Returns the milliseconds from stamp to expiry for each key, and checks that all replicas agree on the expiry.
+    /// Returns each key's lifetime, which is the number of milliseconds between its stamp and its expiry. Also checks that all replicas
+    /// agree on the expiry.
     private func lifetimes(_ keys: [Int], _ fixture: LoadingFixture) async throws -> [Int] {
         var ttls: [Int] = []
         for key in keys {

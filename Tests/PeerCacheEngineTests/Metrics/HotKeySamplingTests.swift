@@ -6,9 +6,10 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Batch reads count towards the most read keys.
+/// Tests that batch reads are included in the hot key statistics.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct HotKeySamplingTests {
-    /// The batch size divides the sampling interval, so sampling at fixed intervals would always pick the same key.
+    /// The sampling interval is a multiple of the batch size. If the cache sampled at exactly that interval, it would pick the same key
+    /// every time.
     @Test func nearHitsOfGetManySampleEveryKey() async throws {
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: Int.self, options: .init(nearFor: .seconds(3600), nearSampling: 16))

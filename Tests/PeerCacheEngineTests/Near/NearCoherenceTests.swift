@@ -26,8 +26,8 @@ private final class Number: Sendable {
 @Suite(.simulated, .timeLimit(.minutes(2))) struct NearCoherenceTests {
     private static let options = CacheOptions(copies: 1, nearFor: .seconds(3600), nearSampling: 1)
 
-    /// Registers the cache on each peer and waits for the resulting slot transfers, because near-cache entries are only created once those
-    /// have finished.
+    /// Registers the cache on each peer, and waits for the slot transfers that the registration starts. Peers create no near-cache entries
+    /// until those transfers have finished.
     private func caches(
         _ peers: [CachePeer], loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Cache<Int, String>] {
@@ -151,8 +151,8 @@ private final class Number: Sendable {
     @Test func ownerInvalidatesNearEntriesWhenReaderTableIsFull() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in
             let caches = try await caches(peers)
-            // The owner uses 1/64 of its 2 MiB to track near-cache entries, which is enough for 1,024. The reader's near cache holds about
-            // 1,700, so the owner's table fills up first.
+            // The owner uses 1/64 of its 2 MiB for the table that tracks near-cache entries, so the table has room for 1,024 entries. The
+            // reader's near cache holds about 1,700 entries, so the owner's table fills up first.
             let keys = try await keys(of: peers[0], caches[0], in: 0..<3200)
             for key in keys { try await caches[0].set(key, "old") }
             for key in keys { try await caches[1].expect(key, "old") }
@@ -262,7 +262,8 @@ private final class Number: Sendable {
             number.value = 8
             try await cache.expect(keys.1, "v")
             #expect(cache.peek(keys.1) == "v")
-            // The last invalidation before a response is lost. The response's sequence number reveals the gap.
+            // Invalidation 9 is lost, and no further invalidation follows. The reader detects the loss from the sequence number in the next
+            // response.
             number.value = 9
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.1) == nil && cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
@@ -294,9 +295,10 @@ private final class Number: Sendable {
     @Test func staleHitsAreCountedAmongTheSamples() async throws {
         let ownerClock = Number(0)
         try await withScriptedOwner(ownerClock: ownerClock) { peer, cache, owner, number, keys in
-            /// Reads a key from the near cache, and waits until the peer has sampled the hit by comparing its stamp with the owner's.
-            /// - Returns: `true` if all new samples were stale, `false` if none were, and `nil` for a mix. A mix is possible because
-            ///   earlier hits may be sampled at the same time.
+            /// Reads a key from the near cache, and waits until the peer has sampled the hit. Sampling compares the stamp of the near-cache
+            /// entry with the stamp at the owner.
+            /// - Returns: `true` if all new samples were stale, `false` if none were stale, and `nil` if only some were stale. There can be
+            ///   several new samples, because earlier hits may be sampled at the same time.
             func isStale(_ clock: UInt64) async throws -> Bool? {
                 ownerClock.value = clock
                 let before = try #require(peer.snapshot().caches["near"])

@@ -49,7 +49,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The object is also shared when it is a near-cache entry in a process that does not own the key.
+    /// Readers share the object even if their process does not own the key and has the object only in its near cache.
     @Test func sharesObjectsReturnsTheSameInstance() async throws {
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .seconds(60), sharesObjects: true)

@@ -7,7 +7,7 @@ import Testing
 @testable import PeerCacheEngine
 import PeerCacheTestTraits
 
-/// Sessions survive the loss of their owner although another cache keeps every store full.
+/// Tests that sessions survive the loss of their owner, even while another cache keeps every peer's store full.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct FullStoreTests {
     private static let page = [UInt8](repeating: 1, count: 8_000), sessionIDs = Array(0..<200)
 
@@ -51,7 +51,7 @@ import PeerCacheTestTraits
         try await expectSessionsSurvive { peer, keys in
             try await Self.uploads(peer).setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, Self.page) }))
             _ = try await Self.sessions(peer).getMany(Self.sessionIDs)
-            // Give the owners time to report the reads to their replicas, which they do ten times a second.
+            // Owners report reads to their replicas ten times a second. Wait for the next report.
             try await ClusterClock.sleep(for: .milliseconds(100))
         }
     }

@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         .value(ByteBuffer(bytes: Array(text.utf8)), ttl: nil, isFill: false)
     }
 
-    /// Runs `body` in a cluster of two, passing it the first peer, the second peer's cache, and a key that the first peer owns.
+    /// Runs `body` in a cluster of two peers. `body` receives the first peer, the second peer's cache, and a key that the first peer owns.
     private func withOwner(ackedBy acks: Int, _ body: (CachePeer, Cache<Int, String>, Int) async throws -> Void) async throws {
         let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
         try await withCluster(of: 2) { peers in
@@ -57,8 +57,8 @@ import PeerCacheTestTraits
                 #expect(status == .tooLate)
                 #expect(try await cache.get(key) == "old")
             }
-            // A long timeout does not make the late write acceptable. A caller gives up on an unresponsive owner without waiting for the
-            // full timeout.
+            // The write is rejected even if its timeout has not passed yet, because a caller may give up on an unresponsive owner before
+            // the timeout.
             let status = try await write(try value("new"), of: key, at: owner, by: cache, startOffset: -5_000, deadline: 60_000)
             #expect(status == .tooLate)
         }
@@ -82,7 +82,7 @@ import PeerCacheTestTraits
             #expect(try await send(content, begun: first, fence: .zero) == .notOwner)
             #expect(try await cache.get(key) == nil)
 
-            // The owner must not apply a fence from the future, because that would block the writes of all peers.
+            // The owner must ignore a fence whose stamp is in the future, because such a fence would block the writes of all peers.
             #expect(try await send(content, begun: later, fence: Stamp(clock: .max, origin: 0)) == .ok)
         }
     }

@@ -8,7 +8,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A caller keeps a write in its journal until the owner reports that every replica has it.
+/// Tests how an owner tracks the replication of its writes. A caller keeps a write in its journal until the owner reports that every
+/// replica has the write.
 @Suite(.parallel, .timeLimit(.minutes(2))) struct ReplicationTrackerTests {
     /// The tracker polls the replicas to find out which writes they have. Here, a poll starts while a write is waiting for its first
     /// acknowledgement. The write must not count as fully replicated until the second replica has responded.
@@ -43,8 +44,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A write may be dropped on its way to a replica, so the replica's response to a poll does not prove that it has every earlier write.
-    /// The journal must therefore also track a batch write whose caller is the owner itself.
+    /// A write may be dropped on its way to a replica. A replica that answers a poll may therefore still lack an earlier write. For this
+    /// reason, the journal must track a batch write even if the caller is the owner itself.
     @Test func localBatchIsTrackedByTheJournal() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))

@@ -11,7 +11,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A new owner answers reads with the previous owner's values while it is still fetching their slots.
+/// Tests reads at a new owner that is still fetching its slots. The new owner answers these reads with the previous owner's values.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct TakeoverReadTests {
     private static let value = String(repeating: "x", count: 2_000)
 
@@ -47,8 +47,8 @@ import PeerCacheTestTraits
                 for key in keys { try await Self.rows(peer).expect(key, Self.value) }
                 #expect(try await Self.rows(peer).getMany(keys).count == keys.count)
             }
-            // Most slots must still be waiting for the transfer. Allow for a few exceptions, because on a busy machine a read that is
-            // forwarded to the old peer can time out, which makes the new peer fetch that slot.
+            // The slots of most keys must not have been transferred yet. Allow for some exceptions. On a busy machine, a read that is
+            // forwarded to the old peer can time out, and the new peer then fetches that key's slot.
             #expect(keys.count { newcomer.engine.replicator.isServing(hash($0, newcomer)) } < keys.count / 2)
         }
     }

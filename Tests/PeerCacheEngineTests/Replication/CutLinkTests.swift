@@ -7,11 +7,12 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests replicas that have no connection to the owner, which may still be alive and accepting writes from other peers.
+/// Tests replicas that have no connection to the owner. The owner may still be alive and may be accepting writes from other peers.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct CutLinkTests {
     private let nonexistentPeer = PeerID(high: 1, low: 1)
 
-    /// Runs `body` with two replicas of a key, whose placement names a nonexistent third peer as the owner.
+    /// Runs `body` with two peers that are both replicas of a key. According to their placement, the key's owner is a third peer that does
+    /// not exist.
     private func withDisconnectedOwner(
         loader: (@Sendable (Int) async throws -> String?)? = nil,
         _ body: ([Cache<Int, String>], Int, _ publishPlacement: () -> Void) async throws -> Void
@@ -26,7 +27,7 @@ import PeerCacheTestTraits
             try await caches[0].set(key, "v")
             try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }
             let ids = peers.map(\.cluster.me) + [nonexistentPeer]
-            /// Publishes the test's placement again on every peer that has replaced it. A peer replaces its placement when the member list
+            /// Restores the test's placement on every peer that has replaced it. A peer replaces its placement when the member list
             /// changes, for example because a slow peer was briefly suspected.
             let publishPlacement = {
                 for peer in peers where peer.cluster.table.routing.digest != placement.digest {
@@ -39,8 +40,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Right after the connection is lost, the owner may be dead with no successor yet, so replicas serve reads to avoid misses. If no
-    /// successor appears, the owner is probably still alive, so the replicas stop.
+    /// When replicas lose their connection to the owner, the owner may have died. The replicas therefore serve reads while they wait for a
+    /// new owner, to avoid misses. If no new owner appears, the old owner is probably still alive, so the replicas stop serving reads.
     @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
         try await withDisconnectedOwner { caches, key, publishPlacement in
             for cache in caches { try await cache.expect(key, "v") }

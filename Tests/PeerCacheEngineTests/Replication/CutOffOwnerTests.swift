@@ -9,14 +9,15 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// An owner that has just been cut off still holds its lease, and acknowledges writes that no replica receives.
+/// Tests an owner that has just been cut off from the cluster. Such an owner still holds its ownership lease, so it acknowledges writes
+/// that no replica receives.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CutOffOwnerTests {
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero))
     }
 
-    /// The isolated owner refuses connections, so the majority quickly declares it crashed. At that point, the owner's lease still allows
-    /// it to serve reads for a long time.
+    /// Connections to the isolated owner are refused, so the majority quickly declares that the owner has crashed. At that point, the
+    /// owner's lease is still far from expiring, and still allows the owner to serve reads.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
@@ -81,7 +82,7 @@ import PeerCacheTestTraits
             async let removal: Void = rows.invalidate(keys[0])
             async let write: Void? = try? rows.set(keys[1], "new")
             async let batch: Void? = try? rows.setMany([keys[2]: "new"])
-            // On a busy machine the lease may end before a write. That write throws, so check only the acknowledged writes.
+            // On a busy machine, the lease may expire before a write starts. Such a write throws, so check only the acknowledged writes.
             let acknowledged = await zip(keys, [removal, write, batch]).filter { $1 != nil }.map(\.0)
 
             try await eventually("the majority has taken over", seconds: 90) {
@@ -95,8 +96,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The owner and the replica that acknowledges a write are both cut off. The majority takes over from the third replica, which lacks
-    /// the write.
+    /// One replica acknowledges a write, but that replica and the owner are both cut off from the majority. The majority takes over the key
+    /// and gets its value from the third replica, which does not have the write.
     @Test func olderValuesAreRemovedIfOnlyAReplicaInTheMinorityConfirmed() async throws {
         @Sendable func caches(_ peer: CachePeer) -> [Cache<Int, String>] {
             [1, 2].map {
@@ -125,7 +126,7 @@ import PeerCacheTestTraits
             try await eventually("the connections are closed") {
                 majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
-            // On a busy machine the lease may end before a write. That write throws, so check only the acknowledged writes.
+            // On a busy machine, the lease may expire before a write starts. Such a write throws, so check only the acknowledged writes.
             var acknowledged: [Int] = []
             for (index, cache) in caches(owner).enumerated() where (try? await cache.set(keys[index], "new")) != nil {
                 acknowledged.append(index)
@@ -141,8 +142,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A caller replays a write from its journal while it has no ownership lease. The caller and the owner may both be in the minority of a
-    /// partition. The owner would then acknowledge a replay that the majority never sees, so the replay must stay pending.
+    /// A caller replays a write from its journal while the caller has no ownership lease. The replay must stay pending, because the caller
+    /// and the owner may both be on the minority side of a partition. In that case, the owner would acknowledge the replay, but the
+    /// majority would never see it.
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
             let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests two processes with the same peer ID, as after cloning a running virtual machine.
+/// Tests two processes that have the same peer ID, which can happen when a running virtual machine is cloned.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct DuplicateIdentityTests {
     static let id = PeerID(high: 7, low: 8)
 
@@ -83,7 +83,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Every ID that the peer generates is already in use, so it must fail instead of retrying forever.
+    /// Every ID that the peer generates is already in use. The peer must fail instead of generating new IDs forever.
     @Test func peerStopsAfterRepeatedIDCollisions() async throws {
         try await withCluster(of: 1) { peers in
             let me = try #require(PeerID(peers[0].id))
@@ -93,7 +93,8 @@ import PeerCacheTestTraits
             copy.cluster.counters.add(.clockSkew)
             try await expectError(.duplicateIdentity) { try await copy.run() }
             #expect(peers[0].id == me.description)
-            // The clock skew counted above is reported to the metrics backend only once, although the peer has tried several IDs.
+            // The test counted one clock skew above. The peer must report it to the metrics backend only once, even though the peer has
+            // tried several IDs.
             #expect(try metrics.expectCounter("peercache_clock_skews_total", [("cluster", "test")]).totalValue == 1)
         }
     }

@@ -48,8 +48,8 @@ import PeerCacheTestTraits
         #expect(loads.value == 0)
     }
 
-    /// A cache with invalid options has no index in the store. Dropping that cache's entries must not affect the first valid cache that was
-    /// registered.
+    /// A cache with invalid options has no index in the store. Dropping the invalid cache's entries must not drop the entries of the first
+    /// valid cache by mistake.
     @Test func invalidCacheDoesNotDropEntriesOfOtherCaches() async throws {
         let keys = 400
         func entries(_ peers: [CachePeer]) -> [Int] { peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 } }
@@ -81,8 +81,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Cache "c" has one replica and cache "many" has three. When a fourth peer joins, an older peer hands off a slot's entries of "c" but
-    /// keeps the slot's entries of "many". The test then raises the eviction watermarks, as evictions from "many" would.
+    /// Cache "c" has one replica, and cache "many" has three. When a fourth peer joins, an older peer hands off a slot's entries in cache
+    /// "c". The older peer keeps the same slot's entries in cache "many". The test then raises the eviction watermarks, to simulate
+    /// evictions from "many".
     ///
     /// When the fourth peer leaves, the entries of "c" return to the older peer. The raised watermarks must not reject those entries.
     @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
@@ -166,8 +167,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Before two peers meet, each of them may have owned all slots. The joining peer reports that it has no entries, so the established
-    /// peer's entries stay valid.
+    /// Before two peers meet, each peer may have acted as the owner of all slots. Here, the joining peer reports that it has no entries, so
+    /// the first peer's entries stay valid.
     @Test(arguments: [1, 2]) func joinOfSecondPeerCausesNoLoads(copies: Int) async throws {
         let loads = Loads()
         // Slow down the transfer, so that most reads happen before the key has moved to the second peer.
@@ -193,8 +194,8 @@ import PeerCacheTestTraits
         peer.cache("silent", key: Int.self, value: String.self, options: .init(copies: copies, nearFor: .zero))
     }
 
-    /// A peer that has released a slot does not know which of the slot's keys were removed, so it must answer "unknown" instead of
-    /// "absent". The same applies if the peer still stores the slot's entries of another, strict cache.
+    /// A peer that has released a slot does not know which of the slot's keys were removed. The peer must therefore answer "unknown"
+    /// instead of "absent". It must do so even if it still stores the same slot for a strict cache.
     @Test(arguments: [false, true]) func peerWithoutSlotReportsItsKeysAsUnknown(isVoting: Bool) async throws {
         let loads = Loads()
         try await withCluster(of: 2, configure: { $0.minimumPeers = 2 }) { peers in
@@ -209,8 +210,8 @@ import PeerCacheTestTraits
             for key in 0..<50 {
                 let bytes = key.keyBytes, untyped = caches[0].untyped, hash = untyped.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
-                // Releasing the slot may take a moment. Before this cache was registered with `copies: 1`, the peers kept two replicas of
-                // every slot.
+                // The peer may need a moment to release the slot. It may still have the slot, because the peers kept two replicas of every
+                // slot until this cache was registered with `copies: 1`.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
                     case .unknown: !isOwnedByOther

@@ -9,7 +9,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// A join loses no session, increment or invalidation, even if values expire, an owner stalls or discovery is late.
+/// Tests that no session, increment or invalidation is lost when a peer joins. During the tests, values expire, an owner stalls, or
+/// discovery responds late.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct JoinFaultTests {
     private static let sessionKeys = Array(0..<200)
 
@@ -36,7 +37,8 @@ import PeerCacheTestTraits
 
     // MARK: Expiry in another cache
 
-    /// Returns keys of the expiring cache that share a bucket, and therefore an eviction watermark, with a session.
+    /// Returns keys of the expiring cache that fall into the same buckets as the sessions. Keys in the same bucket share an eviction
+    /// watermark.
     private func collidingKeys(at peer: CachePeer) -> [Int] {
         let sessions = Self.sessions(peer).untyped, expiring = Self.expiring(peer).untyped
         let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.hash($0.keyBytes)) })
@@ -65,7 +67,8 @@ import PeerCacheTestTraits
     @Test func replacingPeersAfterExpiryInAnotherCacheLosesNoSession() async throws {
         @Sendable func register(_ peer: CachePeer) {
             _ = (Self.sessions(peer), Self.expiring(peer))
-            // Strict caches are transferred separately, but share the watermarks.
+            // Also register a strict cache. Strict caches have their own transfers, but they share the eviction watermarks with the other
+            // caches.
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
         }
         try await withTestCluster(3, configure: { ($0.minimumPeers, $0.failureDetection) = (1, .standard) }, prepare: register) { cluster in
@@ -169,7 +172,7 @@ import PeerCacheTestTraits
 
     // MARK: Late discovery
 
-    /// Fails, or finds no peer, until the test provides the addresses.
+    /// A discovery source that throws or returns no addresses until the test provides the addresses.
     private final class LateDiscovery: PeerDiscovery {
         struct Unavailable: Error {}
 

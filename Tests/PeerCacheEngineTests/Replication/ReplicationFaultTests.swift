@@ -44,7 +44,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Raises the eviction watermarks, as the expiry of another cache's values does.
+    /// Raises the eviction watermarks, to simulate values expiring in another cache.
     private func raiseWatermarks(at peer: CachePeer) {
         let stamp = peer.cluster.makeStamp(above: .zero)
         for slot in Slot.all {
@@ -92,7 +92,8 @@ import PeerCacheTestTraits
             for key in counters { try await increment(key, at: other) }
             for key in loggedOut { try await Self.sessions(other).remove(key) }
 
-            // Only the former owner's event loop is paused, so these calls still run on that peer, whose values are stale.
+            // Only the former owner's event loop is paused, so these calls still run on that peer. They must fail, because the peer's
+            // values are stale.
             async let update = expectError(.peerUnreachable) { try await increment(keys[0], at: owner) }
             async let touch = expectError(.peerUnreachable) { _ = try await Self.sessions(owner).touch(keys[9], ttl: .seconds(60)) }
             _ = try await (update, touch)
@@ -234,7 +235,8 @@ import PeerCacheTestTraits
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
             let peers = cluster.peers, keys = keys(20, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[1])
-            // Simulate a write that reaches the third replica, but not the owner's successor, before the owner crashes.
+            // Simulate a write that is only partly replicated when the owner crashes. The third replica has the write, but the owner's
+            // successor does not.
             for key in keys {
                 let third = peers[0].cluster.table.routing.replicas(Self.sessions(peers[0]).untyped.hash(key.keyBytes), copies: 3)[2]
                 let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped, hashed = cache.key(key.keyBytes)

@@ -11,8 +11,8 @@ import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests that event loops never wait for the replicator's state machines. These are slow in a large cluster, and a blocked event loop could
-/// not answer pings.
+/// Tests that event loops never wait for the replicator's state machines. The state machines are slow in a large cluster, and an event loop
+/// that waited for them could not answer pings.
 @Suite(.realTime) struct EventLoopTests {
     @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
     func connectionDoesNotBlockOnStateMachines(because kind: RequestKind) async throws {
@@ -28,8 +28,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// When a replica misses a write, the owner records this on the event loop that replicated the write. Recording must therefore not
-    /// block.
+    /// An owner records a replica's missed write on the event loop that tried to replicate the write. Recording the missed write must
+    /// therefore not block.
     @Test func recordingMissedWriteDoesNotBlockOnStateMachines() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         let madeProgress = await whileStateMachinesAreLocked(peer) { done in
@@ -65,7 +65,8 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: testConfiguration())
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let isRefused = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
-            // Send two more requests than the queue holds, because the first request may already have left the queue to wait for the lock.
+            // The first request may already have left the queue to wait for the lock. To be sure that the queue overflows, send two more
+            // requests than the queue holds.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
                 peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .max) { if $0 == nil { done() } }
             }

@@ -12,8 +12,8 @@ import PeerCacheTestTraits
 /// Sends random and mutated frames to a peer over a real socket. Each connection must get a response or be closed, and the peer must keep
 /// serving.
 ///
-/// `PEERCACHE_HOSTILE_FRAMES` sets the number of frames. It also implies that nothing else runs in the process, so memory is checked too:
-/// `PEERCACHE_HOSTILE_FRAMES=100000 swift test -c release --filter Hostile`.
+/// `PEERCACHE_HOSTILE_FRAMES` sets the number of frames. If it is set, the test assumes that no other tests run in the process, and also
+/// checks the process's memory use. For example: `PEERCACHE_HOSTILE_FRAMES=100000 swift test -c release --filter Hostile`.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(40))) struct HostileFrameTests {
     static let cluster = "hostile"
     /// The number of concurrent connections. It is low by default, because other tests run at the same time and have deadlines.
@@ -126,8 +126,8 @@ struct Attack: Sendable {
             endsConnection: endsConnection, lastID: lastID)
     }
 
-    /// Checks that a valid `get` works, both in process and over a new connection. The hostile frames can add fake members, so the peer may
-    /// answer that it is not the key's owner.
+    /// Checks that a valid `get` works, both as a local call and over a new connection. The hostile frames can add fake members, so the
+    /// peer may answer that it is not the key's owner.
     func expectService() async throws {
         try await cache.expect(7, "row 7")
         let outcome = try await get()
@@ -136,13 +136,13 @@ struct Attack: Sendable {
 
     /// Waits until the fake members are declared dead and the peer serves normally again.
     func expectRecovery() async throws {
-        // Do not rely on `memberCount`. It omits members without slots, and a takeover waits for such members too.
+        // Do not rely on `memberCount`, because it omits members that have no slots. A takeover also waits for those members.
         try await eventually("the fake members are gone", seconds: 360) {
             peer.snapshot().members.count { !["dead", "left"].contains($0.status) } == 1
         }
-        // The peer has lost its majority because the fake members died, so it serves again only after `isolationTimeout`. Do not send a
-        // `get` before then. The `get` would connect as another unresponsive member, and the peer would wait for that member before taking
-        // over the slots.
+        // When the fake members died, the peer lost its majority. It resumes serving only after `isolationTimeout`. Do not send a `get`
+        // before then. The connection that sends the `get` would join as another unresponsive member, and the peer would have to wait for
+        // that member before taking over the slots.
         try await eventually("the peer is ready", seconds: 120) { peer.readiness.isReady }
         try await eventually("a get is answered") { try await get() == .answered(.ok) }
         try await eventually("no load is running") { peer.snapshot().caches.values.allSatisfy { $0.loadsRunning == 0 } }

@@ -76,7 +76,7 @@ struct HostileFrames {
     private mutating func messages() -> [OwnedMessage] {
         (0...Int(random.next() % 3)).map { _ in
             let message = random.next() % 256 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            // A goodbye ends the connection, so replace most of them to get more frames per connection.
+            // A goodbye ends the connection. Replace most goodbyes with another message, so that each connection carries more frames.
             if case .goodbye = message, random.next() % 8 != 0 { return .cancel(id: random.next()) }
             return message
         }
@@ -111,7 +111,7 @@ struct HostileFrames {
     private mutating func index(in payload: [UInt8]) -> Int { Int(random.next() % UInt64(max(1, payload.count))) }
 
     private func closesConnection(_ payload: [UInt8]) -> Bool {
-        // A clock that is years ahead also ends the connection.
+        // A frame also ends the connection if its clock reading is years in the future.
         if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 { return true }
         guard case .success(let messages) = SampleFrame.decode(payload, with: decoder) else { return true }
         return messages.contains {

@@ -9,8 +9,8 @@ import WireSamples
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
 
-/// Tests clients that do not know the cluster secret. Whatever they send, they never become members, are disconnected in time, and do not
-/// disrupt the cluster.
+/// Tests clients that do not know the cluster secret. No matter what these clients send, they must not become members or disrupt the
+/// cluster. The peer must disconnect them within its timeout.
 @Suite(.realTime, .timeLimit(.minutes(3))) struct HostileHandshakeTests {
     private static let connections = 400
 

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An observer that became ready before it knew any member would report misses for stored keys.
+    /// An observer must not become ready until it knows a member. Otherwise, it would report misses for keys that the cluster stores.
     @Test func readyObserverReadsStoredValues() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map(cache)
@@ -129,7 +129,8 @@ import PeerCacheTestTraits
         #expect(throws: PeerCacheError.self) { try CachePeer(configuration: testConfiguration { $0.role = .observer }) }
     }
 
-    /// A message that only members may send closes an observer's connection. Permitted requests are answered.
+    /// A peer closes an observer's connection if the observer sends a message that only members may send. The peer answers the requests
+    /// that observers may send.
     @Test(.realTime) func observerIsDisconnectedForMemberOnlyMessages() async throws {
         try await withCluster(of: 2, configure: { $0.security = .insecure }) { peers in
             _ = cache(peers[0])

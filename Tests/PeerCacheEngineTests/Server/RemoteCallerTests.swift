@@ -105,7 +105,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A request that waited for a key lock resumes in a task, possibly after its connection has closed.
+    /// A request that has waited for a key's lock continues in a task. By the time that task runs, the request's connection may have
+    /// closed.
     @Test func requestThatResumesAfterDisconnectIsNotTracked() async throws {
         try await withCluster(of: 1) { peers in
             let peer = peers[0], cache = peer.cache("c", key: String.self, value: String.self)

@@ -85,7 +85,7 @@ import PeerCacheTestTraits
         #expect(journal.count == 0 && journal.owners(after: nil).isEmpty)
     }
 
-    /// The caller polls only a few owners at a time, so the order must rotate.
+    /// The caller polls only the first few owners in the list. The list must rotate so that every owner is eventually polled.
     @Test func ownersAreListedRoundRobin() {
         var journal = CallerJournal()
         let owners = (1...5).map { PeerID(high: UInt64($0), low: 0) }

@@ -16,8 +16,8 @@ import PeerCacheTestTraits
         #expect(directory.sharersToInvalidate(7, clock: 4, now: 60) == 0)
     }
 
-    /// A reader fetches the new value after a write but before that write's invalidation is sent. The reader must stay registered, so that
-    /// it is notified of the next write.
+    /// A reader fetches a newly written value before the owner has sent the invalidation for that write. The reader must stay registered,
+    /// so that it is notified of the next write.
     @Test func sharerOfNewValueStaysRegistered() {
         var directory = SharerDirectory(bytesMax: 4096)
         _ = directory.recordSharers(7, clock: 1, with: 0b01, until: 100, now: 0)
@@ -47,13 +47,13 @@ import PeerCacheTestTraits
         #expect(directory.sharersToInvalidate(4, clock: 2, now: 0) == 0)
     }
 
-    /// A sharer is a peer that has the key in its near cache. When a key changes, each sharer must be notified, unless it was already
-    /// notified when the directory evicted the key.
+    /// A sharer is a peer that has the key in its near cache. When a key changes, each sharer must be notified. The exception is a sharer
+    /// that was notified earlier, when the directory evicted the key.
     @Test(arguments: Seeds.chosen(1...20))
     func everyStaleSharerIsNotified(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var directory = SharerDirectory(bytesMax: 16 * SharerDirectory.entryBytes)
-        /// The clock reading and expiry of the newest near-cache entry that has not been invalidated, by key and sharer.
+        /// The newest valid near-cache entry for each key and sharer. Only the entry's clock reading and expiry are recorded.
         var copies: [UInt64: [Int: (clock: UInt64, until: UInt64)]] = [:]
         var now: UInt64 = 0
         func drop(_ hash: UInt64, _ sharers: UInt64, below clock: UInt64) {

@@ -5,7 +5,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct EverywhereRetryTests {
-    /// Returns how often the leader tries to compare its value with another instance within 15 seconds. That instance never responds.
+    /// Simulates 15 seconds in which another instance never responds. Returns how many times the leader tries to compare values with that
+    /// instance.
     private func comparisons(isReloading: Bool) -> Int {
         let me = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
         var machine = EverywhereMachine(name: "settings", refreshMilliseconds: 60_000), count = 0

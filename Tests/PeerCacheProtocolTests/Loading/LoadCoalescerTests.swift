@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0)
     }
 
-    /// A removal completed after the first load began, so that load may return the removed value.
+    /// The key is removed after the first load has begun, so that load may return the removed value. A later miss must not join that load.
     @Test mutating func missAfterAChangeStartsItsOwnLoad() {
         miss(1, lease: 7)
         miss(2, lease: 10, latestKnown: 9)
@@ -100,7 +100,7 @@ import PeerCacheTestTraits
         .miss(key, waiter: waiter, lease: stamp(lease), latestKnownStamp: .zero, canLoad: true)
     }
 
-    /// One caller holds the lease at a time, and callers that have left are skipped.
+    /// Only one caller holds the lease at a time. Callers that have stopped waiting are skipped.
     @Test mutating func leaseIsLentToCallersInArrivalOrder() {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7)
@@ -117,8 +117,8 @@ import PeerCacheTestTraits
         #expect(coalescer.count == 0)
     }
 
-    /// The only waiting caller that can load the key leaves. If the cache has a loader, that loader takes over the load. Otherwise, the
-    /// next caller starts a new load.
+    /// Only one of the waiting callers can load the key, and that caller stops waiting. If the cache has a loader, that loader takes over
+    /// the load. Otherwise, the next caller to arrive starts a new load.
     @Test(arguments: [true, false]) mutating func loaderTakesOverWhenAllLeaseholdersHaveLeft(hasLoader: Bool) {
         let lease = stamp(7)
         _ = handle(caller(1, lease: 7))

@@ -130,7 +130,8 @@ import PeerCacheTestTraits
         #expect(ExpiredRead(.none, softTimeout: .zero) == .serveStale, "the load starts in the background")
     }
 
-    /// With a refresh point of 80 %, values that were loaded in the same second are refreshed between 80 % and 90 % of their lifetime.
+    /// The refresh point is 80 %, and all values are loaded in the same second. Their refreshes must be spread out between 80 % and 90 % of
+    /// their lifetime.
     @Test func refreshTimesAreJittered() {
         let point = RefreshPoint(0.8), ttl: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
         var due = [Int](repeating: 0, count: 101)

@@ -37,7 +37,7 @@ import PeerCacheTestTraits
         #expect(bench.next(.waited(wasSignalled: false), after: 950_000_000) == .fail)
     }
 
-    /// If slow rejections or placement changes renewed the deadline, a call could take 45 seconds.
+    /// The deadline must not restart after a slow rejection or a placement change. Otherwise, a call could take 45 seconds.
     @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, waitsForOwner: true), .write, .update], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
@@ -86,7 +86,7 @@ import PeerCacheTestTraits
         #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: 2 * Self.second) == .fail)
     }
 
-    /// A write that crashes its receiver must not take down the whole cluster.
+    /// A write may crash the peer that receives it. With unlimited retries, such a write could crash every peer in the cluster.
     @Test func writeIsSentAtMostThreeTimes() {
         let bench = Bench(.write)
         _ = bench.next(.started)

@@ -2,11 +2,11 @@ import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
-/// Tests an "early" voter list, which its members adopt long before they start voting. In the meantime, the voters of other lists vote on
-/// the slot. The early list's members learn of those votes only when another peer adopts their placement.
+/// Tests an "early" voter list. The members of such a list adopt it long before they start voting in it. In the meantime, other voter lists
+/// vote on the slot. The early list's members learn of those votes only when another peer adopts the early list's placement.
 @Suite(.parallel) struct EarlyListTests {
     /// A schedule with three voter lists, which vote in this order: (A, B, C), then (Y, V, W), then (Z, X, Y). The third list is the early
-    /// one: its members adopt it before any list has voted.
+    /// list, because its members adopt it before any list has voted.
     private struct Schedule {
         var stage: ScriptedQuorum
         let a, b, c, v, w, x, y, z: Int
@@ -47,8 +47,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// V and Z crash, so only X has the last write. If voter lists were ordered by adoption time, X's list would look outdated and the new
-    /// voters would skip X.
+    /// V and Z crash, so only X has the last write. X's voter list was adopted early but voted last. If lists were ordered by their
+    /// adoption time, X's list would look outdated, and the new voters would not fetch X's data.
     @Test func listIsDatedByItsVotesAndNotByItsAdoption() throws {
         var schedule = try Schedule()
         schedule.voteLate()
@@ -60,8 +60,8 @@ import PeerCacheTestTraits
         #expect(schedule.stage.violation == nil)
     }
 
-    /// Z and X crash. Y is in the same voter list but never voted in it. Y must still report that list, because no other remaining peer
-    /// can.
+    /// Z and X crash. Y belongs to their voter list, but has never voted in it. Y must still report that list, because Y is the only
+    /// remaining peer that can report it.
     @Test func nonVoterOfEarlyListStillReportsItAsLatest() throws {
         var schedule = try Schedule()
         schedule.voteLate()
@@ -72,10 +72,11 @@ import PeerCacheTestTraits
         #expect(!members.contains { schedule.stage.votes($0) }, "the last write is lost, so no member may vote")
     }
 
-    /// Y responds to a seal and then moves to another placement. Later, V votes in another list and then adopts the placement of the early
-    /// list.
+    /// Y responds to a seal and then moves to another placement. After Y's response, V votes in another list. V then adopts the placement
+    /// of the early list.
     ///
-    /// Y's response predates V's vote, so it would make the early list look outdated. The new voters must therefore seal Y again.
+    /// Y's response is older than V's vote, so the response would make the early list look outdated. The new voters must therefore seal Y
+    /// again.
     @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
         let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)

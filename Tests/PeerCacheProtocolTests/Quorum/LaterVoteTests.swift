@@ -3,11 +3,13 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// Two peers, `both` and `once`, vote together in placement 7. A departing member then leaves, which creates placement 8 with the same
-/// voters. Only the peer `both` votes in placement 8.
+/// Two peers, named `both` and `once`, vote together in placement 7. Another member then leaves, which creates placement 8. The voter list
+/// stays the same, but only the peer named `both` votes in placement 8.
 @Suite(.parallel) struct LaterVoteTests {
-    /// A new voter learns of an older voter list, but cannot contact that list's departed member. To skip the older list, the new voter
-    /// must know the times of the votes in placements 7 and 8. If `both` reported only its vote in placement 8, the slot would stay
+    /// A new voter learns of an older voter list. One member of that list has left and cannot be contacted. The new voter can skip the
+    /// older list only if it knows when the votes in placements 7 and 8 took place.
+    ///
+    /// The peer named `both` must therefore report the times of its two votes. If it reported only the later vote, the slot would stay
     /// unavailable forever. This situation arises during rolling restarts.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// The key is removed after the loader has read its row. The random search finds this with seed 70.
+    /// The key is removed after the loader has read its row. The randomized simulation detects this test's mutant with seed 70.
     @Test func loadThatBeganBeforeRemovalDoesNotUndoIt() throws {
         try expectViolation(of: .leaseAtEnd) { mutant in
             var stage = try stage(mutant)
@@ -43,7 +43,7 @@ import PeerCacheTestTraits
         #expect(stage.get(at: c, from: [a, b]) == .miss)
     }
 
-    /// The first loader stalls, so its result arrives after that of the second.
+    /// Two loads run at the same time. The first load stalls, so its result arrives after the result of the second load.
     @Test func fillWithOlderLeaseIsSuperseded() throws {
         var stage = try stage()
         let first = stage.beginLoad(at: a)

@@ -3,7 +3,8 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// If voters are permanently lost, their slots stay unavailable. The peers that wait for them must not put much load on the cluster.
+/// If voters are permanently lost, their slots stay unavailable. The remaining peers keep waiting for the lost voters, and their retries
+/// must not put much load on the cluster.
 @Suite(.parallel) struct LostVotersTests {
     @Test func sealsBackOffWhileVotersAreLost() throws {
         let ids = (1...5).map { PeerID(high: $0, low: 1) }, present = Array(ids[1...2]), lost = Array(ids[2...4])

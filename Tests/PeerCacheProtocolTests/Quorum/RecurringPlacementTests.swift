@@ -4,10 +4,11 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// A placement's digest can recur, because the member table returns to an earlier state once departed members have been purged.
+/// Tests a placement digest that occurs twice. This can happen because purging departed members returns the member table to an earlier
+/// state.
 @Suite(.parallel) struct RecurringPlacementTests {
-    /// A peer that has voted twice under the same digest must report that digest only once. A repeated digest would look like the votes of
-    /// two peers, and the receiver would reject the message.
+    /// A peer votes in two placements that have the same digest. The peer must report that digest only once. A repeated digest would look
+    /// like the votes of two peers, and the receiver would reject the message.
     @Test func recurringPlacementIsReportedOnlyOnce() throws {
         let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))

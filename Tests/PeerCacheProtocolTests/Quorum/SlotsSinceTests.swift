@@ -20,10 +20,11 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peer P discards a slot at time 50, and votes on the slot again in a new list at time 100. The time of the discard is then rounded up
-    /// to more than 100, so P seems to have discarded the new list's data.
+    /// Peer P discards a slot at time 50. At time 100, P votes on the slot again in a new voter list. `SlotsSince` then rounds the time of
+    /// the discard up to a time after 100, so P appears to have discarded the new list's data.
     ///
-    /// The machine must not believe this, and must not count P's response. The response of peer B alone is not a quorum.
+    /// The machine must not trust the rounded time, and must not count P's response. That leaves only peer B's response, which is not a
+    /// quorum.
     @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
         let (me, p, b) = (ids[0], ids[1], ids[2])

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// The first writer's clock is ahead. The random search finds this with seed 13.
+    /// The first writer's clock is ahead of the second writer's clock. The randomized simulation detects this test's mutant with seed 13.
     @Test func writerWithSlowClockCreatesStampAboveEarlierWrite() throws {
         try expectViolation(of: .onePhaseStamp) { mutant in
             var stage = try stage(mutant)
@@ -31,7 +31,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The random search finds this with seed 29.
+    /// In the mutant, a retried write gets a new stamp. The randomized simulation detects this mutant with seed 29.
     @Test func retriedWriteKeepsItsStamp() throws {
         try expectViolation(of: .restampOnRefusal) { mutant in
             var stage = try stage(mutant)
@@ -47,7 +47,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The random search finds both mutants with seed 1,229.
+    /// In both mutants, a read returns before its value has been written back to the voters. The randomized simulation detects both mutants
+    /// with seed 1,229.
     @Test(arguments: [QuorumScenario.Mutant.noWriteBack, .lateWriteBack])
     func laterReadNeverReturnsOlderValue(_ mutant: QuorumScenario.Mutant) throws {
         try expectViolation(of: mutant) { mutant in
@@ -62,7 +63,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peers with slower wall clocks adopt the clock reading of the peer that is ahead.
+    /// One peer's wall clock is ahead. The other peers adopt that peer's clock reading, so the entry expires for them too.
     @Test func entryExpiresOnAllPeersOnceOneSeesItExpired() throws {
         var stage = try stage(nil, offsets: [2_000, 0, 0])
         stage.set(2, at: a, asking: [a, b], reaching: [a, b, c], ttlMilliseconds: 1_024)
@@ -73,8 +74,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// Peer A, whose clock is ahead, crashes and is replaced. The replacement's stamps must be higher than A's, and have a different origin
-    /// tag.
+    /// Peer A has a clock that is ahead. Peer A crashes, and a new peer replaces it. The new peer's stamps must be higher than A's stamps,
+    /// and must have a different origin tag.
     @Test func successorWithSlowerClockCreatesStampAboveItsPredecessor() throws {
         var stage = try stage(nil, offsets: [5_000, 0, 0])
         let before = stage.latestKnownStamp(b)
@@ -96,8 +97,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// Peer C stores a removal and dies while its acknowledgement is in flight. C's successor fetches the data of A and B, which both lack
-    /// the removal.
+    /// Peer C stores a removal and dies while its acknowledgement is in flight. C's successor fetches the data of A and B, but neither A
+    /// nor B has the removal.
     @Test func acknowledgementFromDeadProcessDoesNotCount() throws {
         try expectViolation(of: .acksSurviveRestart) { mutant in
             for (a, b, c) in permutations(a, b, c) {

@@ -17,7 +17,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// Runs a schedule in which peer C misses a write, peer A dies, and a read then queries C and the successor of A.
+    /// Runs a schedule in which peer C misses a write and peer A then dies. A read then queries C and the peer that replaced A.
     private func violation(afterDeathOf a: Int, _ b: Int, _ c: Int, _ mutant: QuorumScenario.Mutant?) throws -> String? {
         var stage = try stage(3, mutant)
         stage.set(2, at: a, asking: [a, b])
@@ -42,7 +42,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// The random search finds this with seed 1.
+    /// In the mutant, a new voter starts voting without contacting the former voters. The randomized simulation detects this mutant with
+    /// seed 1.
     @Test func emptyPeerDoesNotVoteImmediately() throws {
         try expectViolation(of: .votesAtOnce) { mutant in try violation(afterDeathOf: a, b, c, mutant) }
     }
@@ -54,7 +55,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each side of a partition agrees on its own placement. The random search finds this with seed 25.
+    /// Each side of a partition agrees on its own placement. The randomized simulation detects this test's mutant with seed 25.
     @Test func partitionWithTooFewFormerVotersDoesNotVote() throws {
         try expectViolation(of: .placementCheckOnly) { mutant in
             var stage = try stage(5, mutant)
@@ -66,7 +67,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Three of five voters move to a new voter list. They are a majority, but only the other two voters have the last completed write.
+    /// Three of five voters move to a new voter list. These three are a majority, but only the other two voters have the last completed
+    /// write.
     @Test func majorityOfFormerVotersIsNotEnoughIfMinorityCanWrite() throws {
         try expectViolation(of: .sealQuorumIsMajority) { mutant in
             let sizes = try #require(QuorumSizes(copies: 5, readFrom: 4, ackedBy: 2))
@@ -84,7 +86,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peers D and E seal peer C, and then vote in a placement that peer B never sees. Only C can tell B about that placement's voter list.
+    /// Peers D and E send seals to peer C, and then vote in a new placement. Peer B never sees that placement, so B can learn about its
+    /// voter list only from C.
     @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
         try expectViolation(of: .openListsKept) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
@@ -135,8 +138,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// D misses a placement and the write made in it, and then joins a voter list in which it never votes. D must not claim to have the
-    /// writes of the earlier lists.
+    /// Peer D misses a placement, and also misses a write that is made in that placement. D then joins a new voter list, but never votes in
+    /// it. D must not claim to have the writes of the earlier lists.
     @Test func nonVoterDoesNotVouchForEarlierLists() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[0], order[1], order[2], order[3], order[4], order[5])
@@ -178,8 +181,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// The voter list shrinks from five peers to A, B and C. The next list will seal fewer peers than a quorum of the original five. Peers
-    /// A and B must therefore fetch all writes of the five-peer list before they vote in the three-peer list.
+    /// The voter list shrinks from five peers to A, B and C. C then crashes, so the next list can seal only A and B. These two are not a
+    /// quorum of the original five. They must therefore fetch all writes of the five-peer list before they vote in the three-peer list.
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
@@ -201,8 +204,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// Peer P moves from a list of five to a list of three, in which the other two peers never vote. Although P has every earlier write, it
-    /// must still report that it voted in the list of five.
+    /// Peer P moves from a list of five voters to a list of three voters. The other two peers of the smaller list never vote. P has every
+    /// earlier write, but it must still report that it voted in the list of five.
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try ScriptedQuorum.order(of: 10)
@@ -246,7 +249,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// Peers A, B and C discard the slot and later vote on it again. C is then partitioned while D votes in its place.
+    /// Peers A, B and C discard the slot, and later become its voters again. C is then partitioned, and D replaces C as a voter.
     @Test func slotStaysAvailableIfVotersDiscardedItEarlier() throws {
         let order = try ScriptedQuorum.order(of: 7)
         let (a, b, c, d) = (order[3], order[4], order[5], order[6])
@@ -272,7 +275,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// While C is partitioned, a new list starts voting and the other voters of C's list crash.
+    /// Peers A, B and C are the voters. While C is partitioned, a new voter list takes over, and A and B crash. C then returns.
     @Test func slotStaysAvailableWhenLastVoterOfOldListReturns() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
@@ -321,15 +324,15 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// Peers A and B discard the slot after D, E and F have taken it over. D, E and F are then partitioned from the rest. Peer C still has
-    /// an old value that they have overwritten.
+    /// Peers D, E and F take over the slot and overwrite a value. Peers A and B discard the slot, but peer C still has the old value. D, E
+    /// and F are then partitioned from A, B and C.
     @Test func peerThatDiscardedSlotCountsOnlyTogetherWithItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
             let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
             var stage = try stage(6, mutant, voters: [a, b, c])
-            // Apply the placement twice. In the second round, peers A and B learn only that D, E and F are all voting. A and B then have no
-            // old list left to report.
+            // Apply the placement twice. The second time, A and B learn only that D, E and F are all voting. After that, A and B have no
+            // old voter list to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
                 for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
@@ -343,8 +346,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peer A discards the slot. A later placement makes A a voter again, and A receives a seal because it was in the original voter list.
-    /// Peer A no longer has the data, so it must not claim to have that list's writes.
+    /// Peer A discards the slot, and a later placement makes it a voter again. Peer A receives a seal because it was in the original voter
+    /// list. It no longer has the data, so it must not claim to have the original list's writes.
     @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
@@ -391,7 +394,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Peers A, B and C know only that D, E and F took over the slot. D, E and F are still voting on the other side of a partition.
+    /// Peers D, E and F have taken over the slot, and are still voting on the other side of a partition. All that A, B and C know about the
+    /// slot is that this takeover happened.
     @Test func clusterThatKnowsOfEarlierVotesDoesNotBootstrapAgain() throws {
         let order = try ScriptedQuorum.order(of: 6)
         let (a, b, c, d, e, f) = (order[3], order[4], order[5], order[0], order[1], order[2])

@@ -3,9 +3,9 @@ import PeerCacheProtocol
 import Testing
 import PeerCacheTestTraits
 
-/// Rapid placement changes must not multiply the voters' work.
+/// Tests that rapid placement changes do not multiply the voters' work.
 @Suite(.parallel) struct VoterPacingTests {
-    /// Drives one of three voters, which manages a single slot.
+    /// Drives the state machine of one of three voters. The machine manages a single slot.
     private struct Voter {
         let ids = (1...6).map { PeerID(high: $0, low: $0) }
         var machine: VoterMachine

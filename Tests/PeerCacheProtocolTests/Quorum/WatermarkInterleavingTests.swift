@@ -16,7 +16,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// The random search finds this with seed 417.
+    /// In the mutant, an eviction does not raise the eviction watermark. The randomized simulation detects this mutant with seed 417.
     @Test func voterThatDroppedNewerEntryCannotConfirmOlderValue() throws {
         try expectViolation(of: .dropWithoutFloor) { mutant in
             var stage = try stage(mutant)
@@ -38,7 +38,8 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// C is considered dead while the key is removed, and then returns. The test runs both with tombstones and after they were evicted.
+    /// The key is removed while C is considered dead. C then returns. In one test case, A and B still have their tombstones. In the other
+    /// case, they have evicted the tombstones.
     @Test(arguments: [false, true]) func returningVoterDoesNotResurrectRemovedKey(isCollected: Bool) throws {
         var stage = try stage()
         stage.table([a, b])
@@ -56,7 +57,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// C misses the removal but stays in the voter list, and the tombstones are evicted.
+    /// C misses the removal but stays in the voter list. A and B then evict their tombstones.
     @Test func voterThatMissedRemovalIsOutvoted() throws {
         var stage = try stage()
         stage.set(nil, at: a, asking: [a, b])
@@ -81,7 +82,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// C stores and evicts the tombstone before the older write arrives.
+    /// C stores a tombstone and then evicts it. A write that is older than the tombstone arrives afterwards.
     @Test func evictedTombstoneStillRejectsOlderWrite() throws {
         var stage = try stage()
         let write = stage.set(2, at: a, asking: [a, b], reaching: [])
@@ -94,7 +95,8 @@ import PeerCacheTestTraits
     }
 
     /// A key has been removed. The new voter X first fetches the data of peer B, which still has the value. X then fetches the data of peer
-    /// A, which has evicted the tombstone. The random search needs 8,253 histories of the `mixed` profile to find this.
+    /// A, which has evicted the tombstone. With the `mixed` profile, the randomized simulation needs 8,253 histories to detect this test's
+    /// mutant.
     @Test func mergeDiscardsEntryIfAnotherSourceDroppedNewerOne() throws {
         try expectViolation(of: .blindFloorMerge) { mutant in
             for (a, b, c) in permutations(a, b, c) {
@@ -125,8 +127,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A `set` may complete only if its value is stored. No read returns a wrong value here, so the history checker would not notice a
-    /// violation. The test therefore checks the result of the `set` directly.
+    /// A `set` must not complete unless its value is stored. Breaking this rule does not make any read return a wrong value, so the history
+    /// checker would not notice. The test therefore checks the result of the `set` directly.
     @Test func setThatVotersCannotStoreDoesNotComplete() throws {
         try expectViolation(of: .countsForgottenAcks) { mutant in
             var stage = try stage(mutant)

@@ -18,8 +18,8 @@ import PeerCacheTestTraits
         #expect(set.buckets.count == 6 && BucketSet.all.buckets.count == BucketIndex.count && BucketSet().isEmpty)
     }
 
-    /// If an invalidation reaches the other region late, that region's database may have received the write late too. A reload could then
-    /// cache the old row, so the invalidation is sent again.
+    /// If an invalidation reaches the other region late, the write may also reach that region's database late. A reload in that region
+    /// could then cache the old row, so the invalidation is sent a second time.
     @Test func delayedInvalidationIsRepeated() {
         var dirty = DirtyBuckets()
         #expect(dirty.take(at: 0) == nil && dirty.oldest == nil)
@@ -36,14 +36,14 @@ import PeerCacheTestTraits
         dirty.acknowledge(at: 61_000, lag: 5_000)
         #expect(dirty.oldest == nil && dirty.all == buckets(1, 2, 3))
         #expect(dirty.take(at: 120_999) == nil)
-        // Bucket 4 becomes dirty just when the invalidations of buckets 1 to 3 are due to be repeated. One request carries all four. The
-        // repeat of bucket 4 is scheduled separately.
+        // Bucket 4 becomes dirty at the moment when buckets 1 to 3 are due to be sent again. One request carries all four buckets. Bucket 4
+        // is then sent again on its own schedule.
         dirty.markDirty(buckets(4), at: 121_000)
         #expect(dirty.take(at: 121_000) == buckets(1, 2, 3, 4))
         dirty.acknowledge(at: 121_000, lag: 5_000)
         #expect(dirty.all == buckets(4) && dirty.take(at: 125_999) == nil)
         #expect(dirty.take(at: 126_000) == buckets(4))
-        // Schedule a repeat of bucket 5 while a request for bucket 4 is in flight. Requeuing that request must not affect bucket 5.
+        // Schedule bucket 5 to be sent again while a request for bucket 4 is in flight. Requeuing that request must not affect bucket 5.
         dirty.scheduleRepeat(buckets(5), delay: 10_000, lag: 5_000, at: 126_000)
         dirty.requeue(at: 126_000)
         #expect(dirty.take(at: 126_000) == buckets(4))

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) == nil && source.storedInfo(key) != nil)
     }
 
-    /// If a regained slot kept its old eviction watermarks, they would reject the transferred entries.
+    /// A peer releases a slot and later adopts it again. If the slot kept its old eviction watermarks, the watermarks would reject the
+    /// transferred entries.
     @Test func regainedSlotStartsWithoutWatermarks() throws {
         target.apply(key, StoreFixture.stamp(9))
         #expect(target.drop(key))

@@ -16,7 +16,7 @@ import PeerCacheTestTraits
 
     private func stamp(_ milliseconds: Int) -> Stamp { StoreFixture.stamp(milliseconds) }
 
-    /// Returns a key in the bucket of `key`. Batches list keys with higher numbers later.
+    /// Returns another key in the same bucket as `key`. A transfer batch lists these keys in ascending order of `number`.
     private func neighbour(_ number: UInt8) -> TestKey {
         TestKey("\(number)", hash: (key.id.hash >> 47) << 47 | UInt64(number) << 32, cache: key.id.cache)
     }
@@ -165,7 +165,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key)?.stamp == stamp(15))
     }
 
-    /// Runs a merge of two groups in one of its two directions, and returns the resulting entry.
+    /// Merges the data of two groups of peers, an established group and a diverged group. If `establishedIsLocal` is true, the target
+    /// belongs to the established group. Otherwise, the source does. Returns the target's resulting entry.
     private func mergeGroups(
         establishedIsLocal: Bool, isReloadable: Bool = false, _ write: (_ established: StoreFixture, _ diverged: StoreFixture) -> Void
     ) throws -> EntryInfo? {

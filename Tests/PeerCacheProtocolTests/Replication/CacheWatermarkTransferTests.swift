@@ -4,13 +4,13 @@ import PeerCacheStore
 import Testing
 import PeerCacheTestTraits
 
-/// Tests transfers of a slot that is shared by two caches. A peer already has the slot's entries of one cache, and is still fetching those
-/// of the other cache. Both the source and the target must keep the two caches' watermarks separate.
+/// Tests transfers of a slot that two caches share. A peer may have all of the slot's entries for one cache while it is still fetching the
+/// entries for the other cache. Both the source and the target must keep the two caches' watermarks separate.
 @Suite(.parallel) struct CacheWatermarkTransferTests {
     private let (source, target): (StoreFixture, StoreFixture)
-    /// A cache with few replicas and one with many, both registered in both stores.
+    /// A cache with few replicas, and a cache with many replicas. The source and the target have each registered both caches.
     private let few = CacheIndex(0), many: CacheIndex
-    /// `key` belongs to the cache `few` and `other` to the cache `many`. They are in the same bucket.
+    /// `key` belongs to the cache `few`, and `other` belongs to the cache `many`. The two keys are in the same bucket.
     private let key: TestKey
     private let other: TestKey
 
@@ -39,7 +39,7 @@ import PeerCacheTestTraits
         fixture.store.raiseWatermark(of: key.id.bucket, to: StoreFixture.stamp(milliseconds)) { _ in .zero }
     }
 
-    /// Merges the source's entries into the target, as if it were one of several sources.
+    /// Merges the source's entries into the target. The target treats the source as one of several sources.
     private func mergeBatch(isConcerned: @escaping (CacheIndex) -> Bool = { _ in true }) throws {
         let request = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { $0 == CacheIndex(0) ? [0] : [1] })
@@ -51,8 +51,8 @@ import PeerCacheTestTraits
         #expect(result.refused == 0)
     }
 
-    /// The source's eviction watermark rises before the source starts fetching the cache `few`. The watermark therefore reflects only
-    /// entries of other caches, and must not remove entries of `few` at the target.
+    /// The source's eviction watermark rises before the source starts fetching the cache `few`. Only entries of other caches can have
+    /// raised the watermark at that time. The watermark must therefore not remove the target's entries of `few`.
     @Test func earlierWatermarkDoesNotApplyToCacheThatSourceIsFetching() throws {
         raiseWatermark(source, to: 100)
         source.store.beginTransfer(source.slot, [few])
@@ -62,8 +62,8 @@ import PeerCacheTestTraits
         #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
     }
 
-    /// The source drops an entry of `few` while it is fetching both caches. The target must then reject older entries of `few`, including
-    /// those that arrive after the batch. It must keep the entries of `many`.
+    /// The source drops an entry of `few` while it is fetching both caches. The target must then reject the entries of `few` that are older
+    /// than the dropped entry, even if they arrive after the batch. The target must keep its entries of `many`.
     @Test(arguments: [true, false]) func dropWhileSourceIsFetchingRejectsOlderEntriesOfThatCache(hasOldEntry: Bool) throws {
         source.store.beginTransfer(source.slot, [few, many])
         target.store.beginTransfer(target.slot, [few, many])
@@ -77,7 +77,7 @@ import PeerCacheTestTraits
         #expect(target.knownStamp(other) == StoreFixture.stamp(5))
     }
 
-    /// The source is a replica of the slot in the cache `many`, but not in the cache `few`.
+    /// The source is one of the slot's replicas for the cache `many`. It is not a replica for the cache `few`.
     @Test func entriesAreKeptIfSourceIsNotAuthoritativeForTheirCache() throws {
         target.store.beginTransfer(target.slot, [few, many])
         raiseWatermark(source, to: 100)

@@ -1,7 +1,8 @@
 import PeerCacheCore
 import PeerCacheProtocol
 
-/// Replica machines without stores, connected by a network that the test controls. Every slot counts as non-empty.
+/// A cluster of replica state machines, connected by a network that the test controls. The machines have no stores, and every slot is
+/// treated as if it had entries.
 struct MachineCluster {
     struct Call {
         var from: Int, to: Int
@@ -20,7 +21,7 @@ struct MachineCluster {
     var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
     var unresponsive: Set<Int> = []
-    /// These peers respond without a report, like those of commit a5176cb.
+    /// The peers that send no report in their responses. They imitate peers built from commit a5176cb.
     var legacy: Set<Int> = []
     private(set) var placement = Placement.empty
     private var availabilities: [[SlotAvailability]]
@@ -57,7 +58,8 @@ struct MachineCluster {
         }
     }
 
-    /// Gives a new placement to the placed and the leaving peers. Peers with higher numbers have later start times.
+    /// Builds a placement of the peers in `placed`, and delivers it to those peers and to the peers in `leaving`. Peers with higher numbers
+    /// have later start times.
     mutating func setPlacement(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
         let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }, present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)

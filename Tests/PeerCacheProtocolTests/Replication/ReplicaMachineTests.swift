@@ -4,7 +4,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct ReplicaMachineTests {
-    /// Returns a cluster of `placed` settled peers, with one more that has not joined yet.
+    /// Returns a cluster in which `placed` peers have joined and finished their transfers. The cluster has one more peer, which has not
+    /// joined yet.
     private func settled(_ placed: Int, copies: [Int]) throws -> MachineCluster {
         var cluster = MachineCluster(peers: placed + 1, copies: copies)
         try cluster.setPlacement(Array(0..<placed))
@@ -119,7 +120,8 @@ import PeerCacheTestTraits
         #expect(cluster.availability(of: slot, at: successor) == .owner)
     }
 
-    /// A join during another transfer must not split the batches into single slots.
+    /// A peer joins while an earlier transfer is still running. The new peer must fetch its slots in full batches instead of one slot at a
+    /// time.
     @Test func batchesStayFullWhenSlotsHaveDifferentModes() throws {
         var cluster = try settled(3, copies: [2, 3])
         cluster.unresponsive = [0]
@@ -239,7 +241,7 @@ import PeerCacheTestTraits
         try cluster.setPlacement([0, 1], leaving: [2])
         let replicaSlots = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
         let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
-        // Owners may fetch their slots, but replicas may not.
+        // Deliver an owner's requests to fetch slots, but hold back those of the other replicas.
         cluster.run(seconds: 2) { call in
             if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
         }

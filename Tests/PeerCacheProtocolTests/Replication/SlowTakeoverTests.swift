@@ -5,7 +5,8 @@ import PeerCacheTestTraits
 
 /// Tests takeovers that are delayed by a slow replica or interrupted by another membership change.
 @Suite(.parallel) struct SlowTakeoverTests {
-    /// A replica that responds late may be the only peer that has a write that the crashed owner acknowledged.
+    /// The owner acknowledges a write and crashes. A slow replica may be the only remaining peer that has the write, so the new owner must
+    /// wait for that replica.
     @Test(arguments: [false, true]) func successorOfCrashedOwnerWaitsForLateReplica(reportsInTime: Bool) throws {
         var cluster = MachineCluster(peers: 3, copies: [3])
         try cluster.setPlacement([0, 1, 2])
@@ -24,7 +25,7 @@ import PeerCacheTestTraits
         #expect(cluster.availability(of: slot, at: successor) == .owner)
     }
 
-    /// In a rolling deploy, the next peer starts while the others are still fetching the slots of the one that left.
+    /// In a rolling deploy, a new peer starts while the remaining peers are still fetching slots from a peer that is leaving.
     @Test func joinDuringAnotherTransferNeedsFewRequests() throws {
         var cluster = MachineCluster(peers: 5, copies: [2, 3])
         try cluster.setPlacement([0, 1, 2, 3])

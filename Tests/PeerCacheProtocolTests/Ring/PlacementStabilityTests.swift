@@ -4,21 +4,22 @@ import PeerCacheTestTools
 import Testing
 import PeerCacheTestTraits
 
-/// Tests how many slots move when one peer joins or leaves. Each case removes one member from several random member sets, and the limits
-/// must hold for every set.
+/// Tests how many slots move when one peer joins or leaves. Each test case generates several random sets of members, and removes one member
+/// from each set. The limits must hold for every set.
 @Suite(.parallel) struct PlacementStabilityTests {
     struct Limits: Sendable, CustomTestStringConvertible {
         var peers: Int
         /// The maximum number of slots that change owners, as a multiple of one peer's fair share.
         var movedMax: Double
-        /// The minimum fraction of the removed peer's slots that go to their first replica.
+        /// Most of the removed peer's slots must get their first replica as the new owner. This is the minimum fraction of such slots.
         var promotedMin: Double
         /// The number of member sets to try. Debug builds try fewer, because they are about 20 times slower.
         var sets: (debug: Int, release: Int)
         var testDescription: String { "\(peers) peers" }
     }
 
-    /// The limits are looser for large clusters. With 100 peers, each has only 164 slots, so even a few displaced slots are noticeable.
+    /// The limits are looser for large clusters. With 100 peers, each peer has only 164 slots, so even a few moved slots are a noticeable
+    /// share.
     static let cases = [
         Limits(peers: 3, movedMax: 1.15, promotedMin: 0.99, sets: (8, 40)),
         Limits(peers: 5, movedMax: 1.15, promotedMin: 0.99, sets: (6, 40)),
@@ -53,8 +54,8 @@ import PeerCacheTestTraits
         #expect(change.keptByPreviousOwner >= 0.99, "seed 21")
     }
 
-    /// With zones, a removed peer's slot may go to another peer in the same zone. The slot's first replica then keeps its role instead of
-    /// becoming the owner.
+    /// With zones, a removed peer's slot may go to another peer in the removed peer's zone. The slot's first replica then stays a replica
+    /// instead of becoming the owner.
     @Test func replicasInOtherZonesKeepTheirSlots() throws {
         var random = SeededRandom(seed: 22)
         let members = PlacementMember.random(9, zones: 3, from: &random)
@@ -64,15 +65,16 @@ import PeerCacheTestTraits
     }
 }
 
-/// Compares the placements with and without one peer. The same difference applies whether that peer leaves or joins.
+/// Compares a placement that includes a given peer with a placement that does not. The comparison describes both a join and a departure of
+/// that peer.
 private struct Change {
-    /// The number of slots that change owners, as a multiple of the fair share among N peers.
+    /// The number of slots that change owners, as a multiple of one peer's fair share.
     var moved = 0.0
-    /// The fraction of the peer's slots whose first replica becomes the owner when the peer leaves.
+    /// When the peer leaves, its slots get new owners. This is the fraction of those slots in which the first replica becomes the owner.
     var promoted = 0.0
-    /// The fraction of the peer's slots whose first replica remains a replica or the owner when the peer leaves.
+    /// The fraction of the leaving peer's slots that the first replica still stores afterwards, either as a replica or as the owner.
     var replicaRetained = 0.0
-    /// The fraction of the peer's slots whose previous owner remains a replica when the peer joins.
+    /// When the peer joins, it takes over slots. This is the fraction of those slots that the previous owner keeps as a replica.
     var keptByPreviousOwner = 0.0
 
     init(_ members: [PlacementMember], without id: PeerID, copies: Int) throws {

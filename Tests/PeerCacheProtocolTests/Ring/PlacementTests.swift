@@ -5,7 +5,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct PlacementTests {
-    /// Pairs of peer count and rank count. Debug builds run fewer cases, because they are about 20 times slower.
+    /// The test cases, each with a number of peers and a number of ranks. Debug builds run fewer cases, because these builds are about 20
+    /// times slower.
     static var boundCases: [(Int, Int)] {
         #if DEBUG
         [(3, 3), (4, 3), (8, 7), (16, 3), (100, 2), (1000, 2)]
@@ -169,7 +170,7 @@ import PeerCacheTestTraits
 }
 
 extension Placement {
-    /// Slots per member among the first `copies` peers, in the order of ``members``.
+    /// Returns how many slots each member stores if every slot has `copies` replicas. The counts are in the order of ``members``.
     fileprivate func replicaSlotCounts(copies: Int) -> [Int] {
         (0..<copies).reduce(into: Array(repeating: 0, count: members.count)) { total, rank in
             for (index, count) in slotCounts(rank: rank).enumerated() { total[index] += count }

@@ -103,7 +103,7 @@ import PeerCacheTestTraits
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 26, 27, 28, 29, 30])
     }
 
-    /// Older peers that lack the `lease` field send and read the lease in `placement`.
+    /// Older peers have no `lease` field. They send and read the lease in the `placement` field instead.
     @Test func leaseIsDecodedFromLegacyPlacementField() throws {
         var fill = OwnedRequest(kind: .fill), load = OwnedResponse(id: 1, status: .load)
         (fill.lease, load.lease) = (5, 6)
@@ -121,7 +121,8 @@ import PeerCacheTestTraits
         #expect(SampleFrame.decode(payload) == .success([.request(fill), .response(load)]))
     }
 
-    /// This covers the encoding details beyond field numbers, such as values that are offset by one and lists inside a payload.
+    /// This test covers details of the encoding that the field numbers do not describe. Examples are values that are offset by one, and
+    /// lists that are packed into a payload.
     @Test func encodedFrameMatchesRecordedBytes() {
         var set = OwnedRequest(kind: .set)
         (set.id, set.deadlineMilliseconds, set.cache, set.type, set.key, set.value) = (1, 2, [3], 4, [5], [6])

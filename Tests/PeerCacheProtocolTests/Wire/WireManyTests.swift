@@ -81,7 +81,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A truncated item, or one from a newer version, ends the list. The items before it are still valid.
+    /// Decoding stops at an item that is truncated or that comes from a newer version. The items before that item are still valid.
     @Test func decodingStopsAtFirstUnreadableItem() {
         let items = [
             Item(index: 7), Item(index: 1, value: [1, 2, 3]),

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: seed)
         for _ in 0..<30 {
             var messages = (0..<Int(random.next() % 20)).map { _ in samples.message(using: &random) }
-            // A frame has only one `goodbye` field, so only the last one would be decoded.
+            // A frame has only one `goodbye` field. If a frame contained several goodbyes, only the last one would be decoded.
             messages.removeAll { if case .goodbye = $0 { true } else { false } }
             if random.next() % 2 == 0 { messages.append(.goodbye(.leaving)) }
             let payload = SampleFrame.payload(of: messages, hlc: random.next())
@@ -58,7 +58,7 @@ import PeerCacheTestTraits
         let message = OwnedMessage.chunk(id: .max, isResponse: true, bytes: [UInt8](repeating: 9, count: WireLimits.chunkBytes))
         let decoder = WireDecoder()
         #expect(SampleFrame.decode(SampleFrame.payload(of: [message]), with: decoder) == .success([message]))
-        // Decode it again, now that the arena has freed its extra block.
+        // The decoder's arena allocated an extra block for the first frame, and has freed that block. Decoding must still work.
         #expect(SampleFrame.decode(SampleFrame.payload(of: [message]), with: decoder) == .success([message]))
     }
 

@@ -12,8 +12,9 @@ import PeerCacheTestTraits
 
     init() { server = RedisServer(databases: [.init(name: "0", store: store)], password: nil) }
 
-    /// Checks that the last lock request did not get a new timeout. The request's deadline must be within two seconds of `start`. A request
-    /// that is made near or after that time may still get 250 ms for one attempt.
+    /// Checks that the last lock request did not get a new timeout. The request's deadline must be within two seconds of `start`. The
+    /// exception is a request that is made when those two seconds are nearly or completely over. Such a request may still get 250 ms for
+    /// one attempt.
     private func expectLastRequest(keyCount: Int64, sharesTimeoutFrom start: Int64) throws {
         let request = try #require(store.lockRequests.withLock { $0.last })
         #expect(request.deadline <= max(start + 2_000_000_000, request.time + 250_000_000) + keyCount * 500_000)

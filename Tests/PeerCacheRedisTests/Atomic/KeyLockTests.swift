@@ -9,7 +9,7 @@ import Testing
 @testable import PeerCacheRedis
 import PeerCacheTestTraits
 
-/// Tests key locks whose holder stalls or crashes. The tests use enough keys that both peers own some of them.
+/// Tests key locks whose holder stalls or crashes. The tests use many keys, so that each of the two peers owns some of them.
 @Suite(.realTime, .serialized) struct KeyLockTests {
     private let names = (0..<24).map { "k\($0)" }
     private var keys: [[UInt8]] { names.map { Array($0.utf8) } }
@@ -73,7 +73,8 @@ import PeerCacheTestTraits
                 // Each read waits until the lock's lease has expired.
                 for name in names { try await client.expect("GET \(name)", .null) }
                 for name in names.dropFirst() { try await client.expect("SET \(name) later", .ok) }
-                // Writing an equal value is also a conflict, for example when two clients increment the same counter.
+                // The stalled holder's write must fail even if the key already has the same value. Equal values can still be a conflict,
+                // for example when two clients increment the same counter.
                 for key in keys.dropFirst() {
                     let equal = ByteCache.Change.store(ByteBuffer(string: "later"), ttl: nil)
                     await #expect(throws: PeerCacheError.self) { try await stalled.write(equal, to: key) }
@@ -108,8 +109,8 @@ import PeerCacheTestTraits
                 let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
                 connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
-            // The lock request takes the first key and then blocks on the second. Meanwhile, an unlock request arrives for the remaining
-            // keys. When the lock request continues, it must not leave those keys locked.
+            // The lock request locks the first key and then blocks on the second key. Meanwhile, an unlock request arrives for all keys
+            // except the second. When the lock request continues, it must not leave those keys locked.
             let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))
@@ -118,7 +119,7 @@ import PeerCacheTestTraits
             post(isLock: false, owned.dropFirst(2) + [owned[0]])
             try await eventually("the first key is released") { queue.isFree(owned[0].bytes) }
             queue.release(owned[1].bytes, blocker.token)
-            // The pause gives the request time to lock the other keys.
+            // Wait long enough for a faulty lock request to lock the other keys.
             try await Task.sleep(for: .milliseconds(200))
             #expect(owned.dropFirst(2).allSatisfy { queue.isFree($0.bytes) })
         }

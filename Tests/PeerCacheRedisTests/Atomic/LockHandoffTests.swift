@@ -10,7 +10,7 @@ import Testing
 @testable import PeerCacheRedis
 import PeerCacheTestTraits
 
-/// Tests transactions during graceful stops and joins. The tests use enough keys that every membership change moves some of them.
+/// Tests transactions while a peer joins or stops gracefully. The tests use many keys, so that every membership change moves some of them.
 @Suite(.realTime, .serialized) struct LockHandoffTests {
     enum Change: CaseIterable { case stop, join }
 
@@ -46,8 +46,8 @@ import PeerCacheTestTraits
                 group.addTask { @Sendable in
                     try await perform(change, peers, options) { try await eventually("all keys are read") { hasRead.withLock { $0 } } }
                 }
-                // The pauses give the keys time to move, and give readers a chance to see them before the transaction has written them.
-                // Correct code passes regardless of timing.
+                // The first sleep gives the keys time to move. The second sleep gives readers a chance to read keys that the transaction
+                // has not written yet. Correct code passes regardless of timing.
                 try await Task.sleep(for: .seconds(1))
                 group.addTask { @Sendable in
                     defer { hasRead.withLock { $0 = true } }
@@ -60,9 +60,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Two timeouts limit how long a join waits for a stalled transaction: an idle timeout and a total timeout. Each test case disables one
-    /// timeout to check the other. The locks' own deadline is longer than the test waits, so that deadline cannot be what unblocks the
-    /// join.
+    /// A join waits for a stalled transaction until either an idle timeout or a total timeout expires. Each test case disables one of these
+    /// timeouts in order to check the other. The locks also have their own deadline, but the test does not wait long enough to reach it.
     @Test(arguments: [false, true]) func stalledTransactionDoesNotBlockAJoin(usesTotalTimeout: Bool) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
             for peer in peers {

@@ -8,7 +8,7 @@ import Testing
 @testable import PeerCacheRedis
 import PeerCacheTestTraits
 
-/// Tests the atomicity of commands on strict caches, whose keys are locked on their voters.
+/// Tests the atomicity of commands on strict caches. In a strict cache, a key's lock is held on the key's voters.
 @Suite(.realTime, .serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
@@ -90,7 +90,7 @@ import PeerCacheTestTraits
                     try await ByteCache(peers[0], "zero").waitToRead([key, key])
                     #expect(isReleased.withLock { $0 })
                 }
-                // The pause gives a faulty read the chance to return too early.
+                // Wait before releasing the lock, so that the test can detect a read that returns too early.
                 try await Task.sleep(for: .milliseconds(200))
                 isReleased.withLock { $0 = true }
                 for queue in queues { queue.release(key, lock.token) }

@@ -250,7 +250,8 @@ import PeerCacheTestTraits
         #expect(try conversation.execute("PING") == "+PONG|")
     }
 
-    /// A list, set or sorted set is left unchanged when a new element would exceed the size limit, whereas a hash is removed.
+    /// If a new element would make a list, set or sorted set exceed the size limit, the collection is left unchanged. A hash that would
+    /// exceed the limit is removed instead.
     @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
         var limits = ServerLimits()
         (limits.valueBytesMax, limits.valueLimitMessage) = (64 << 10, "the limit is 65536")
@@ -259,7 +260,8 @@ import PeerCacheTestTraits
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
             #expect(refusal.hasPrefix("-ERR the value would be 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
-            // Check with `TTL`, because a large collection is read in a task, which `EmbeddedRedisClient` does not wait for.
+            // Use `TTL` to check that the key still exists. A command that reads a large collection would run in a task, and
+            // `EmbeddedRedisClient` does not wait for tasks.
             #expect(try conversation.execute(ttlCommand) == ":-1|")
         }
         #expect(try conversation.ask(["HSET", "h", "a", one]) == ":1|")
@@ -274,7 +276,7 @@ import PeerCacheTestTraits
         #expect(store.writeCount == 1)
     }
 
-    /// Each member must be found through the index, because a linear search would exceed the time limit.
+    /// `ZADD` must look up each member in the index. A linear search would exceed the test's time limit.
     @Test(.timeLimit(.minutes(1))) func zaddOfManyUnchangedMembersIsFast() throws {
         let conversation = try EmbeddedRedisClient(), members = (0..<30_000).flatMap { ["1", "m\($0)"] }
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":30000|")

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         #expect(Glob(Array(pattern.utf8)).matches(Array(key.utf8)) == isMatch, "\(pattern) and \(key)")
     }
 
-    /// This would take exponential time if the matcher backtracked to every `*`.
+    /// Matching this pattern would take exponential time if the matcher backtracked to every `*`.
     @Test func patternWithManyStarsIsFast() {
         let pattern = String(repeating: "*a", count: 500) + "b"
         #expect(!Glob(Array(pattern.utf8)).matches([UInt8](repeating: UInt8(ascii: "a"), count: 1024)))

@@ -81,7 +81,8 @@ import PeerCacheTestTraits
             ], keys: ["a", "b", "c"], arguments: [])
     }
 
-    /// The script declares more keys than the limit for undeclared keys, and declares each of them twice.
+    /// A script may use only a limited number of undeclared keys, but that limit does not apply to declared keys. Here, the script declares
+    /// more keys than the limit, and declares each key twice.
     @Test func scriptsCanDeclareManyKeys() async throws {
         try await check(
             [
@@ -152,7 +153,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The time limit is generous here, because a busy machine could otherwise end these scripts first.
+    /// The scripts get a generous time limit. Otherwise, a script on a busy machine could time out before it reached the memory limit.
     @Test(arguments: [
         ("local text = 'x' while true do text = text .. text end", false),
         ("local t = {} while true do t[#t + 1] = string.rep('x', 1e6) .. #t end", false),
@@ -240,7 +241,7 @@ import PeerCacheTestTraits
 
 /// Tests the recognition of scripts that have a native implementation.
 @Suite(.realTime) struct KnownScriptTests {
-    /// Different libraries format the same script in these ways.
+    /// The arguments are the same script, formatted in the styles of different client libraries.
     @Test(arguments: [
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end",
         "if redis.call(\"GET\",KEYS[1])==ARGV[1] then\n    return redis.call(\"DEL\",KEYS[1])\nelse\n    return 0\nend\n",

@@ -6,7 +6,7 @@ import Testing
 @testable import PeerCacheRedis
 import PeerCacheTestTraits
 
-/// Tests that failed reads, which clients see as misses, are visible to operators.
+/// Tests that operators can see failed reads. To a client, a failed read looks like a miss.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct FailedReadTests {
     @Test func infoCountsFailedReadsReportedAsMisses() async throws {
         try await withPorts(3) { peers, ports in

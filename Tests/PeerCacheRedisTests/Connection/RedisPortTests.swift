@@ -56,8 +56,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The Redis port learns that another peer has a loader only when that loader fails during a batch read. From then on, the port reads
-    /// pipelined keys individually.
+    /// The Redis port does not know that another peer has a loader until that loader fails during a batch read. After that failure, the
+    /// port reads pipelined keys individually.
     @Test func failingLoaderOnAnotherPeerRunsOncePerKey() async throws {
         struct Down: Error {}
         try await withPorts(2) { peers, ports in

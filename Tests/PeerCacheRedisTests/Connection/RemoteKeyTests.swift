@@ -135,7 +135,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// An owner with less memory than this peer rejects the value. The old value is removed so that clients cannot keep reading it.
+    /// The key's owner has less memory than this peer, and rejects a value as too large. The key's old value is removed so that clients
+    /// cannot keep reading it.
     @Test func valueTooLargeForOwnerRemovesOldValue() async throws {
         let store = MemoryStore(isOwner: false), server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         store.valueBytesMax.store(40, ordering: .relaxed)
@@ -150,7 +151,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The size limit applies to the total size of the steps' replies, and is enforced before those replies are combined into one.
+    /// Each step of a command produces its own reply. The size limit applies to the sum of these replies, and is enforced before they are
+    /// combined into one reply.
     @Test func totalReplySizeIsLimited() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
         let value = ByteBuffer(repeating: 0x61, count: 6 << 20), keys = [Array("a".utf8), Array("b".utf8)]
@@ -235,8 +237,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// The client pipelines more commands than the server runs at once, so the rest are buffered. The first command is slow and finishes
-    /// last. When it does, the server must resume the buffered commands.
+    /// The client pipelines more commands than the server runs at once, so the server buffers the rest. The first command is slow, and is
+    /// the last of the running commands to finish. The server must then start the buffered commands.
     @Test(.timeLimit(.minutes(1))) func pipelineResumesAfterSlowCommand() async throws {
         try await withMemoryPort { client in
             try await client.send("GET slow\r\n" + String(repeating: "GET k\r\n", count: 1000))

@@ -4,8 +4,8 @@ import Testing
 
 @testable import PeerCacheRedis
 
-/// Tests that `SELECT` and `CLIENT` inside `MULTI` have a lasting effect only if the transaction runs, and that `CLIENT LIST` shows the
-/// resulting state.
+/// Tests `SELECT` and `CLIENT` inside `MULTI`. These commands must have a lasting effect only if the transaction runs, and `CLIENT LIST`
+/// must show the resulting state.
 @Suite(.realTime) struct SessionRollbackTests {
     @Test func selectIsUndoneWhenWatchAbortsTheTransaction() async throws {
         try await withMemoryPort { client in
@@ -49,7 +49,8 @@ import Testing
         let server = RedisServer(databases: (0..<2).map { .init(name: "\($0)", store: MemoryStore()) }, password: nil)
         try await withMemoryPort(server) { client in
             try await client.check(["CLIENT SETNAME old": "+OK|", "SELECT 1": "+OK|", "RESET": "+RESET|"])
-            // Sending `CLIENT LIST` on this connection would refresh its entry, so read the list that other clients see.
+            // Sending `CLIENT LIST` on this connection would refresh the connection's entry in the list. Read the server's list directly,
+            // to check what other clients would see.
             let listed = try #require(server.clients.withLock { $0.values.first })
             #expect(listed.name.isEmpty && listed.database == 0)
         }

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
     private let queue = ChangeQueue()
     private let store = MemoryStore(isOwner: false)
 
-    /// Increments a slow key from `clients` concurrent tasks and returns their replies.
+    /// Increments the key "slow" from `clients` concurrent tasks, and returns their replies. The test store delays operations on that key.
     private func count(_ clients: Int, _ wait: @escaping @Sendable () -> Void = {}) async throws -> [Reply] {
         try await withThrowingTaskGroup(of: [Reply].self) { group in
             for _ in 0..<clients {

@@ -36,7 +36,8 @@ import PeerCacheTestTraits
                     try await client.check(["EXPIRE \(key) 60 NX": ":1|", "INCR \(key)": ":3|", "EXPIRE \(key) 900 NX": ":0|"])
                     try await expectTTL(key, 60)
                     try await client.check(["SET \(key) 1": "+OK|", "RENAME \(key) r": "+OK|", "EXPIRE r 7200 NX": ":1|"])
-                    // These expiries are equal or close to the default TTL of one hour, but must still count as set by the client.
+                    // These expiries are equal to or close to the default TTL of one hour. They must still be treated as expiries that the
+                    // client has set.
                     for milliseconds in [3_600_000, 3_600_400, 3_602_000] {
                         try await client.check([
                             "SET \(key) 1 PX \(milliseconds)": "+OK|", "EXPIRE \(key) 9 NX": ":0|", "INCR \(key)": ":2|",
@@ -52,7 +53,8 @@ import PeerCacheTestTraits
         }
     }
 
-    /// A counter with a long expiry is written every 50 ms while its remaining TTL drops from above the default TTL to below it.
+    /// A counter starts with an explicit TTL that is longer than the default TTL. The counter is written every 50 ms, while its remaining
+    /// TTL counts down past the default TTL.
     @Test func explicitExpiryIsNeverMistakenForDefault() {
         let policy = ExpiryPolicy(defaultTTL: .seconds(10)), value = ByteBuffer(string: "1")
         var entry = ByteCache.Entry(value: value, ttl: .seconds(20))

@@ -7,7 +7,8 @@ import PeerCacheTestTraits
 
 /// Tests the parsing of valid, malformed, oversized and fragmented input.
 @Suite(.realTime) struct RespParserTests {
-    /// Feeds a stream to a parser in chunks whose sizes `pieces` returns, and describes each command or error that results.
+    /// Feeds a stream to a parser in chunks, and returns a description of each resulting command or error. `pieces` returns the size of
+    /// each chunk.
     private func parse(_ stream: [UInt8], limits: RespParser.Limits = .init(), pieces: (Int) -> Int = { _ in .max }) -> [String] {
         var parser = RespParser(limits: limits), input = ByteBuffer(), rest = stream[...], found: [String] = [], index = 0
         while !rest.isEmpty {

@@ -7,8 +7,8 @@ import Synchronization
 
 @testable import PeerCacheRedis
 
-/// Runs `body` with a client of a loopback port. By default, the databases are in-memory stores that behave as if another peer owned the
-/// keys.
+/// Starts a Redis port on loopback, and runs `body` with a client of that port. By default, the databases are in-memory stores that behave
+/// as if another peer owned the keys.
 func withMemoryPort(_ server: RedisServer? = nil, _ body: (RespClient) async throws -> Void) async throws {
     let server = server ?? RedisServer(databases: (0..<2).map { .init(name: "\($0)", store: MemoryStore(isOwner: false)) }, password: nil)
     let tasks = TaskOwner(countMax: 1000)

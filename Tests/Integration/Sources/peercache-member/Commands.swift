@@ -42,7 +42,7 @@ struct Commands: Sendable {
         guard let id = words.last else { return }
         Task {
             let answer = await answer(words)
-            // Write the short line in one call, so that the output of concurrent tasks does not interleave.
+            // Write the whole line in one call, so that the output of concurrent tasks does not interleave.
             try? FileHandle.standardOutput.write(contentsOf: Data("\(id) \(answer)\n".utf8))
         }
     }

@@ -6,8 +6,8 @@ import UnixSignals
 
 /// Runs one peer in its own process, for tests that kill and stop processes.
 ///
-/// It prints one timestamped JSON object per line, for its listening address and for each membership event. It leaves the cluster
-/// gracefully on SIGTERM and exits immediately when its standard input closes.
+/// The program prints its listening address and then each membership event. Every line of this output is a JSON object with a timestamp. On
+/// SIGTERM, the peer leaves the cluster gracefully. If standard input closes, the program exits immediately.
 ///
 /// This program is also compiled against the released revision (`Tests/Integration/Released`), so it may only use that revision's public
 /// API.

@@ -4,8 +4,8 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheTesting
 
-/// A cluster of member processes that communicate only through ``ChaosProxy`` instances, into which tests inject faults. A *seat* is the
-/// index of a proxy and of the member behind it.
+/// A cluster of member processes for fault injection. Each member sits behind a ``ChaosProxy``, and all traffic between members passes
+/// through these proxies. A *seat* is the index that identifies a member and its proxy.
 final class ChaosCluster: Sendable {
     let proxies: [ChaosProxy]
     private let members = Lock<[MemberProcess]>([])
@@ -85,8 +85,8 @@ final class ChaosCluster: Sendable {
 
     // MARK: Faults
 
-    /// Injects faults until `end`, by killing members, pausing members and disrupting connections. After each kill, it waits for all
-    /// members to vote again before it kills another member.
+    /// Kills members, pauses members and disrupts connections until `end`. A killed member is restarted, and the next kill waits until all
+    /// members are voting again.
     func injectFaults(until end: ContinuousClock.Instant, seed: UInt64) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.repeatedly(until: end, pause: 500...2_000, seed: seed &+ 1) { try await self.killOne(&$0) } }

@@ -3,7 +3,7 @@ import NIOPosix
 import PeerCacheCore
 import PeerCacheTesting
 
-/// A TCP proxy in front of a member that delays or stalls traffic, and closes or half-closes connections.
+/// A TCP proxy that sits in front of a member. The proxy can delay or stall traffic, and can close or half-close connections.
 final class ChaosProxy: Sendable {
     private struct State {
         var random: SeededRandom
@@ -88,7 +88,8 @@ private final class Forwarder: ChannelInboundHandler {
 
     private let proxy: ChaosProxy
     private let other: any Channel
-    /// The time at which the previous event is forwarded. Later events must not overtake it.
+    /// The forwarding time that was scheduled for the previous event. Later events must be forwarded after this time, to preserve their
+    /// order.
     private var last = NIODeadline.uptimeNanoseconds(0)
 
     init(_ proxy: ChaosProxy, to other: any Channel) { (self.proxy, self.other) = (proxy, other) }

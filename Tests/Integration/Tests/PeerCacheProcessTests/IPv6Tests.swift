@@ -1,7 +1,8 @@
 import Foundation
 import Testing
 
-/// Tests peers that listen on the wildcard address `::` and must work out which address to advertise. Each runs in a network namespace.
+/// Tests peers that listen on the wildcard address `::` and must work out which address to advertise. Each peer runs in its own network
+/// namespace.
 @Suite(.timeLimit(.minutes(3)), .enabled(if: Network.unavailabilityReason == nil, "\(Network.unavailabilityReason ?? "")"))
 struct IPv6Tests {
     /// A cluster of three hosts that resolve names through a private hosts file instead of DNS.
@@ -44,7 +45,8 @@ struct IPv6Tests {
             return member
         }
 
-        /// Waits until every peer knows the right address of every other one, then writes and reads through different peers.
+        /// Waits until all peers know each other's correct addresses. Then writes a value through one peer and reads it through another
+        /// peer.
         func expectWorkingCluster() async throws {
             try await expectConvergedViews(members, "all peers know each other")
             for (host, member) in members.enumerated() {
@@ -69,7 +71,7 @@ struct IPv6Tests {
         try await cluster.expectWorkingCluster()
     }
 
-    /// As on Fly.io, the default route is IPv4, but the peers can only reach each other over IPv6.
+    /// The network is set up like Fly.io's. The default route uses IPv4, but the peers can reach each other only over IPv6.
     @Test func firstPeerChangesItsAddressWhenDNSListsIt() async throws {
         let cluster = try Cluster(.ipv6)
         try cluster.network.addIsolatedDefaultRoute(0, from: "172.19.0.2")

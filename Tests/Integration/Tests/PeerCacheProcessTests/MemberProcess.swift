@@ -94,7 +94,7 @@ final class MemberProcess: @unchecked Sendable {
                 return id
             }
             guard let id else { return continuation.resume(returning: nil) }
-            // The write fails if the process has exited, in which case the pending command fails too.
+            // This write fails if the process has exited. The error can be ignored, because the pending command then returns nil.
             try? input.fileHandleForWriting.write(contentsOf: Data("\(command) \(id)\n".utf8))
         }
     }
@@ -117,7 +117,7 @@ final class MemberProcess: @unchecked Sendable {
     var id: String { listens?.peer ?? "" }
     var address: String { listens?.detail ?? "" }
 
-    /// The IDs of the other present members, according to the events that this member has printed.
+    /// The IDs of the other peers that are currently in the cluster, according to the events that this member has printed.
     var others: Set<String> {
         var present: Set<String> = []
         for line in all {

@@ -1,8 +1,8 @@
 import Foundation
 import Synchronization
 
-/// Gives each process its own host, using network namespaces on one bridge. Tests can cut links, drop packets and partition the network.
-/// This requires root, `ip` and `nft`.
+/// Simulates a separate host for each process. The hosts are network namespaces that are connected by one bridge. Tests can cut links, drop
+/// packets and partition the network. This class requires root, `ip` and `nft`.
 final class Network {
     /// The reason why this machine cannot create a network, or nil if it can.
     static var unavailabilityReason: String? {
@@ -14,7 +14,7 @@ final class Network {
         return run("ip", "netns", "add", name) ? nil : "network namespaces are not permitted"
     }
 
-    /// The only IP version that connects the hosts.
+    /// The IP version of a network. The hosts cannot reach each other over the other version.
     enum Family { case ipv4, ipv6 }
 
     let count: Int
@@ -61,7 +61,7 @@ final class Network {
     func endpoint(_ host: Int) -> String { family == .ipv4 ? "\(address(host)):7600" : "[\(address(host))]:7600" }
     private func link(_ host: Int) -> String { "pc\(uniqueSuffix)v\(host)" }
 
-    /// Routes all other destinations to the bridge, where no host forwards them.
+    /// Gives the host a default route that leads to the bridge. No host forwards the packets that take this route.
     func addDefaultRoute(_ host: Int) throws {
         try runOrThrow("ip", family == .ipv4 ? "-4" : "-6", "-n", namespace(host), "route", "add", "default", "dev", "eth0")
     }

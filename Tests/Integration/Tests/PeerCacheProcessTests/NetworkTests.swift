@@ -57,8 +57,8 @@ struct NetworkTests {
         }
     }
 
-    /// The test cuts the link between two live peers, so neither receives the writes that the other replicates to it. No peer may keep
-    /// serving the overwritten values.
+    /// The test cuts the link between two live peers, so the two peers cannot replicate writes to each other. The test then overwrites all
+    /// keys. No peer may keep serving the old values.
     @Test func cutLinkLeavesNoStaleValues() async throws {
         try await withHosts(hasCaches: true) { network, members in
             let keys = (0..<60).map { "fast-\($0)" }

@@ -53,14 +53,16 @@ final class NodeProcess: @unchecked Sendable {
 
     var text: String { log.withLock { $0 } }
     var isReady: Bool { text.contains("the node is ready") }
-    /// The address on which the node listens for peers, or nil if it has not been logged yet. `redis` is the address for clients.
+    /// The address on which the node listens for peers, or nil if the node has not logged the address yet.
     var peers: String? { address("peers") }
+    /// The address on which the node listens for Redis clients, or nil if the node has not logged the address yet.
     var redis: String? { address("redis") }
 
     private func address(_ name: String) -> String? {
         let text = text
         guard let start = text.firstRange(of: "\(name)=127.0.0.1:") else { return nil }
-        // Log metadata is sorted by key and separated by spaces, so a complete port number is followed by a non-digit.
+        // The log line may be incomplete. The whole port number has arrived only if a non-digit follows it, such as the space before the
+        // next metadata key.
         guard let end = text[start.upperBound...].firstIndex(where: { !$0.isNumber }) else { return nil }
         return "127.0.0.1:\(text[start.upperBound..<end])"
     }

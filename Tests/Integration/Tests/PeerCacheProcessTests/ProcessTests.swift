@@ -3,7 +3,8 @@ import PeerCache
 import PeerCacheCore
 import Testing
 
-/// Tests failure detection with up to sixteen processes on loopback. Timings are only printed, because `Benchmarks` measures the targets.
+/// Tests failure detection with up to sixteen processes on loopback. The tests print timings but do not check them, because `Benchmarks`
+/// checks the timing targets.
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ProcessTests {
     private func report(_ what: String, _ times: [Double], since begin: Double) {
         let sorted = times.map { $0 - begin }.sorted()
@@ -45,7 +46,7 @@ import Testing
         }
     }
 
-    /// An observer detects each kill, even if the peers that it was connected to are among those killed.
+    /// An observer detects every killed member, even if the killed members include the peers that the observer was connected to.
     @Test func observerDetectsKilledMembers() async throws {
         try await withMembers(5) { members in
             var configuration = CachePeerConfiguration(cluster: "members")

@@ -11,9 +11,10 @@ import Testing
 @testable import PeerCacheEngine
 @testable import PeerCacheTier
 
-/// Tests clusters whose tier is a real Redis server that is killed, stopped, filled or restored. Timings are only printed.
+/// Tests clusters that use a real Redis server as their tier. The tests kill, stop, fill or restore the server. They print timings but do
+/// not check them.
 @Suite(.serialized, .timeLimit(.minutes(3)), .enabled(if: RedisServerProcess.isInstalled)) struct RedisTierTests {
-    /// Starts peers in this process. Their memory holds only some of the values, so that they read from the tier constantly.
+    /// Starts peers in this process. The peers have too little memory for all the values, so they constantly read from the tier.
     private func withPeers(
         _ count: Int, _ server: RedisServerProcess, _ source: VersionedSource, memory: Int = 2,
         _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
@@ -129,8 +130,9 @@ import Testing
         }
     }
 
-    /// Checks that a peer reads the cache's watermark key on its own, to keep Redis from evicting that key. The server uses the recommended
-    /// `allkeys-lru` policy, which evicts keys that are not read. The test causes no cache misses, because a miss would also read the key.
+    /// The server uses the recommended `allkeys-lru` policy, which evicts keys that are not read. A peer must therefore read the cache's
+    /// watermark key in the background, so that Redis keeps that key. A cache miss would also read the watermark key, so the test avoids
+    /// misses while it fills the server.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
         let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
@@ -157,8 +159,8 @@ import Testing
         }
     }
 
-    /// The test promotes a Redis replica that missed a write, and replicates its stale data back to the original server. The cache must not
-    /// return the stale value, even though the original server's `run_id` has not changed.
+    /// The test promotes a Redis replica that missed a write. The original server then copies the stale data from that replica. The cache
+    /// must not return the stale value, even though the original server's `run_id` has not changed.
     @Test func failoverDoesNotRestoreOverwrittenValue() async throws {
         let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
@@ -190,8 +192,8 @@ import Testing
         }
     }
 
-    /// The test makes Redis reject writes with `NOREPLICAS`, and the store must throw that error. If the store handled the error in the
-    /// same way as a full server, the peers would assume that their writes had reached the tier.
+    /// The test makes Redis reject writes with `NOREPLICAS`, and the store must throw that error. The store must not treat `NOREPLICAS`
+    /// like an out-of-memory error, because the peers would then assume that their writes had reached the tier.
     @Test func serverThatRejectsWritesReportsReason() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
@@ -207,7 +209,7 @@ import Testing
         #expect(refused?.description.contains("NOREPLICAS") == true)
     }
 
-    /// Covers a Redis Cluster with one server, which is also how Dragonfly behaves with `--cluster_mode=emulated`.
+    /// Covers a Redis Cluster that has only one server. Dragonfly behaves like such a cluster when it runs with `--cluster_mode=emulated`.
     @Test func singleServerRedisClusterIsSupported() async throws {
         let server = try await RedisServerProcess("--cluster-enabled", "yes")
         let store = RedisTierStore(

@@ -2,7 +2,7 @@
 import Foundation
 import Testing
 
-/// Tests processes whose clocks are wrong at startup and are stepped while they run.
+/// Tests processes whose wall clocks are wrong at startup and jump while the processes run.
 @Suite(.serialized, .timeLimit(.minutes(3))) struct SteppedClockTests {
     private static let hour: Int64 = 3600
 
@@ -25,7 +25,7 @@ import Testing
             if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
         }
         try await eventually("three peers with different clocks are one cluster") {
-            // A member is ready if its `state` response lists no reasons after the two counts.
+            // This response means that the member sees 3 members, votes on all its slots, and reports no reason for not being ready.
             for member in members { if await member.execute("state") != ["ok", "3", "0"] { return false } }
             return true
         }

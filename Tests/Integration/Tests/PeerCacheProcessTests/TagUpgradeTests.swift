@@ -53,7 +53,8 @@ struct TagUpgradeTests {
         }
     }
 
-    /// Starts one more member, and waits until all members know it and vote. Slots may still be moving.
+    /// Starts one more member. If the cluster then has at least three members, waits until they all know each other and are voting. Slots
+    /// may still be moving when this method returns.
     private func start(_ program: String, in members: inout [MemberProcess]) async throws {
         let member = try MemberProcess(
             "\(program)-\(members.count)", seeds: members.map(\.address), advertised: 0, program: program, timeout: 20)

@@ -4,15 +4,15 @@ import PeerCacheTesting
 
 /// Generates load on a cluster while its processes are replaced.
 ///
-/// Each key has one writer, and reads at all members are checked against its writes. Sessions exist only in the cache, so a miss for a
-/// session that was not removed is also a failure.
+/// Each key has one writer. Every member reads the keys, and each result is checked against the writes to that key. Sessions exist only in
+/// the cache, so a miss for a session also counts as a failure unless the session was removed.
 final class UpgradeLoad: Sendable {
     /// The key prefix, which selects the cache. See `Commands`.
     enum Kind: String, CaseIterable {
         case fast, near, strict, session
 
-        /// How long after a write a read may still return an older value. Near-cache entries may be stale for ``CacheOptions/nearFor``,
-        /// which is 1 s.
+        /// The time after a write during which a read may still return an older value. Near-cache entries may be stale for
+        /// ``CacheOptions/nearFor``, which is 1 s.
         var lag: Duration { self == .near ? .milliseconds(1_100) : .zero }
     }
 
@@ -139,7 +139,7 @@ final class UpgradeLoad: Sendable {
         await read(key, .session, &random)
     }
 
-    /// Reads a key and checks the result. Returns the value if it came from a write.
+    /// Reads a key and checks the result. Returns the value, or nil if the read missed, failed or returned the loader's value.
     private func read(_ key: String, _ kind: Kind, at member: MemberProcess) async -> Int? {
         let begin = ContinuousClock.now - kind.lag
         let oldest = state.withLock { $0.histories[key]?.completed.last { $0.at <= begin }?.number ?? 0 }

@@ -5,8 +5,8 @@ import Testing
 
 @testable import PeerCache
 
-/// Tests rolling deploys from the released revision to the current one and back. Both revisions must form one cluster without errors for
-/// its callers. `Tests/Integration/Released/build` builds the released programs.
+/// Tests rolling deploys from the released revision to the current one and back. Peers of the two revisions must form one cluster, and
+/// callers must see no errors. `Tests/Integration/Released/build` builds the released programs.
 @Suite(.serialized, .timeLimit(.minutes(15)), .requiresReleasedPrograms)
 struct UpgradeTests {
     enum Revision: String { case released = "peercache-member-released", current = "peercache-member" }
@@ -33,7 +33,8 @@ struct UpgradeTests {
         do {
             for revision in [Revision.current, .released] {
                 for number in members.indices {
-                    // Like a real deploy, drain the member, stop it, and wait until all members are ready before replacing the next one.
+                    // Follow the steps of a real deploy. Drain the member and stop it. Replace the next member only when all members are
+                    // ready.
                     let others = members.filter { $0 !== members[number] }
                     load.use(others)
                     try await eventually("\(members[number].name) has answered") { members[number].isIdle }
@@ -105,7 +106,7 @@ struct UpgradeTests {
         return member
     }
 
-    /// Waits until every member is placed, votes on its slots, and has finished its takeovers.
+    /// Waits until every member is part of the placement, votes on its slots, and has finished its takeovers.
     private func awaitReadiness(of members: [MemberProcess]) async throws {
         for member in members {
             var state: [String]?

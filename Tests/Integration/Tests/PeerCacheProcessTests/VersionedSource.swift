@@ -2,8 +2,8 @@ import PeerCacheCore
 
 @testable import PeerCache
 
-/// A versioned data source and load generator for the tier tests. It writes or removes a key after each change, and checks that no read
-/// returns a stale version.
+/// A data source and load generator for the tier tests. Each key has a version. After a writer changes a key in the source, the writer sets
+/// or removes that key in the cache. Readers check that the cache never returns a stale version.
 final class VersionedSource: Sendable {
     struct Statistics: Sendable {
         var reads: [Duration] = []
