@@ -61,8 +61,10 @@ package final class Regions: Plugin, WriteObserver {
     }
 
     /// Invalidates the buckets that a dead owner recently wrote, because the owner may have died before notifying the other regions. Every
-    /// replica does this, not just the new owner. The new owner may have joined too recently to have seen those writes. It is also possible
-    /// that the old owner died after it had handed off its slots.
+    /// replica does this, because the new owner may have joined too recently to have seen those writes.
+    ///
+    /// This method also records the previous owner of each slot that moves. Suppose that an owner hands off its slots and then dies. Its
+    /// death moves no slots. Without the record, this peer would invalidate nothing, and the other regions could keep stale values.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
             for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }

@@ -56,7 +56,8 @@ import PeerCacheTestTraits
             let new = ids(hashed: false), old = ids(hashed: true)[0]
             try await LegacyDriver(cluster.peers[0]).set(old, "old")
             try await cluster.pause(unresponsive)
-            // Run the calls concurrently, because other peers will soon take over the paused peer's keys.
+            // All three calls must start while the paused peer still owns its keys, so run them concurrently. If they ran one after
+            // another, other peers could take over those keys first, and the remaining calls would never contact an unresponsive owner.
             async let set: Void = drivers[0].set(key: new[0], value: "set", expires: .seconds(60))
             async let created: Void = drivers[0].create(key: new[1], value: "created", expires: .seconds(60))
             async let found = drivers[0].get(key: old, as: String.self)

@@ -66,7 +66,8 @@ extension ByteCache {
         try await Deadline.limit(to: deadline, body)
     }
 
-    /// The cluster's current time. Once an owner has received a later request from this peer, its new stamps are higher than this time.
+    /// The cluster's current time, for use with ``areUnchanged(_:since:)``. Suppose that this peer reads `now` and then sends a request to
+    /// an owner. The request advances the owner's clock, so every write that the owner stamps afterwards has a stamp above that reading.
     package var now: Stamp { Stamp(clock: cache.cluster.clock.reading(), origin: .max) }
 
     /// Returns whether no key has been written since `stamp`. If so, values that were read after `stamp` form a consistent snapshot.

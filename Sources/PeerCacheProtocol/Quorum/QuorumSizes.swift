@@ -22,7 +22,8 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
     /// voters that remain must be too few to read or write. The result is also a majority, so any two groups of that size overlap.
     package func sealQuorum(of count: Int) -> Int { max(count - min(readFrom, ackedBy) + 1, count / 2 + 1) }
 
-    /// The number of voters that must know a load's lease before the loader starts. Every later write then gets a stamp above the lease.
+    /// The number of voters that must know a load's lease before the loader starts. A later write first asks R voters for their stamps, and
+    /// at least one of them knows the lease. The write therefore gets a higher stamp, so the loaded value cannot overwrite it.
     package var leaseQuorum: Int { max(readFrom, copies - readFrom + 1) }
 
     /// The wire encoding of the three sizes.

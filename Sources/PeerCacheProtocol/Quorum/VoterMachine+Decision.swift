@@ -64,20 +64,22 @@ extension VoterMachine {
     }
 
     /// Decides whether enough voters have left each old voter list, and which peers to fetch the slot from. The goal is to find every
-    /// completed write. Q is the number of voters that must leave a list (``QuorumSizes/sealQuorum(of:)``).
+    /// completed write. Q is the number of peers that must leave a list (``QuorumSizes/sealQuorum(of:)``).
     ///
-    /// Together, any Q voters of a list have every write that completed in that list. If Q of them voted under the same placement, they
-    /// also have the writes of older lists. Otherwise the older lists must be consulted too, because a peer that never voted may lack those
-    /// writes.
+    /// Together, any Q peers of a list have every write that completed in that list. However, a peer can belong to a list without ever
+    /// starting to vote, and such a peer may lack the writes of older lists. The older lists must therefore be consulted too, unless Q
+    /// peers of this list voted under the same placement.
     ///
-    /// A peer discards a slot only after the slot's new voters all have the data and are voting. The peer then reports those new voters.
+    /// A peer that has discarded the slot still counts toward Q, although it has no data. This is safe because it discarded the slot only
+    /// after the new voters all had the data and were voting. The peer reports the list of those voters, so that list is consulted too.
     ///
     /// Before a peer votes, it learns the times of all earlier votes (``propagateVoteTimes(_:)``). Its own vote then gets a later time, so
     /// the times show which list came first. A list can be skipped if Q peers voted after the list's time (``VoterList/since``).
     ///
-    /// This method tries twice. The first attempt counts only each peer's most recent vote, because a peer may have forgotten lists that
-    /// came between its votes. If that is not enough, the second attempt counts every vote whose time is known. It also fetches the slot
-    /// from Q of the peers that cast those votes. Those peers had the data of the forgotten lists when they voted.
+    /// A peer may have forgotten a list that came between two of its votes. If this method relied on the earlier vote, it could overlook
+    /// that list and miss its writes. This method therefore first counts only each peer's most recent vote. If that is not enough, it tries
+    /// again and counts every vote whose time is known. It then also fetches the slot from Q of the peers that cast those votes. The fetch
+    /// recovers the writes of any forgotten list, because a peer had those writes when it voted again.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
         if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
@@ -107,8 +109,9 @@ extension VoterMachine {
             hasOpenList = true
             let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
             for peers in votedQuorums.isEmpty ? [summary.left] : Array(votedQuorums) {
-                // If this peer is one of the Q voters, it can skip the fetch. It must still fetch if the current list has a smaller Q than
-                // the old list, because a future voter might then consult too few of the current voters.
+                // If this peer is one of the Q voters, it can skip the fetch, unless the current list has a smaller Q than the old list.
+                // Suppose that Q shrinks from 3 to 2, and only one of the three old voters has a certain write. A future voter consults
+                // just two current voters, so it could miss that write. The fetch prevents this by copying the write to this peer.
                 if peers.contains(me), quorum <= currentQuorum {
                     isFullMerge = false
                     continue
@@ -124,7 +127,8 @@ extension VoterMachine {
     }
 
     /// Tells the other peers when the slot's most recent vote was cast, by sealing them again if they do not know yet. Future voters need
-    /// this time to put the votes in order. Every peer must know it, because the other peers may fail.
+    /// this time to put the votes in order. A peer that does not know it could report too early a time for the current list. If the other
+    /// peers then failed, a future voter could mistake the current list for an older one and skip it.
     mutating func propagateVoteTimes(_ slot: Slot) {
         let latest = lists[slot.index].lists.reduce(latestVotes[slot.index]) { max($0, $1.votedAt.max() ?? 0) }
         since = max(since, latest)

@@ -8,7 +8,8 @@ package import PeerCacheMembership
 /// owner therefore stops serving before another peer replaces it.
 ///
 /// A peer is declared dead much sooner if its port refuses connections. That can happen to a live peer if a firewall rejects the
-/// connections. Writes therefore need a more recent renewal than reads do.
+/// connections. Such an owner can be replaced while its lease is still valid, and any write that it accepted after that point could be
+/// lost. Writes therefore need a more recent renewal than reads do.
 ///
 /// This is a pure state machine. All times are monotonic nanoseconds.
 package struct OwnershipLease: Sendable {

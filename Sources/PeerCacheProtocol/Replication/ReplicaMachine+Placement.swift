@@ -13,7 +13,8 @@ extension ReplicaMachine {
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         (polls, sources) = (SortedMap(), SortedMap())
 
-        // While slots have no owner, their copies miss invalidations. A short gap is normal when the only peer is being replaced.
+        // While slots have no owner, their copies miss invalidations and could later serve outdated values. The copies are therefore marked
+        // as stale after a long gap. A short gap is tolerated, because it is normal when the only peer is being replaced.
         let wasOwnerlessTooLong = ownerlessSince.map { now - $0 > configuration.ownerlessLimit } ?? false
         ownerlessSince = next.isEmpty ? ownerlessSince ?? now : nil
 
@@ -45,12 +46,14 @@ extension ReplicaMachine {
         }
         awaitOwner(of: replicated, &effects)
 
-        // A member that started before this peer's group was founded may belong to an older group. That group's copies would win.
+        // A member that started before this peer's group was founded may belong to an older group, whose copies win a merge. Stop serving
+        // until that member has reported its copies. Otherwise this peer could serve values that the merge is about to replace.
         let isMergingWithOlderGroup = joined.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
         if isMergingWithOlderGroup { retakeOwnedSlots(&effects) } else { restartTakeover(&effects) }
     }
 
-    /// Whether some cache has enough `copies` to be stored at rank `lower` of a slot's preference list, but not at rank `higher`.
+    /// Whether a peer at rank `lower` stores some cache that a peer at rank `higher` does not store. A rank is an index into a slot's
+    /// preference list, so `lower` is closer to the owner. For example, a cache with `copies: 2` is stored at ranks 0 and 1, but not at 2.
     func hasCaches(between lower: UInt8, and higher: UInt8) -> Bool { copies.contains { lower < $0 && $0 <= higher } }
 
     /// The clock reading at which a member of the placement started.

@@ -28,8 +28,8 @@ extension ReplicaMachine {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
         let rank = states[slot].rank, lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
-        // Release the single-copy caches now, because this peer gets no more writes to them. If the owner crashed, no replica could bring
-        // this peer's entries up to date.
+        // Release the single-copy caches now, because this peer gets no more writes to them. Suppose that it kept them and the owner
+        // crashed. No replica would have the newer writes, so the next takeover could bring back this peer's outdated entries.
         if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
         (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
         (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)

@@ -23,7 +23,8 @@ extension ReplicaMachine {
 
     mutating func leaseStatusChanged(to status: OwnershipLease.Status, _ effects: inout [Effect]) {
         leaseStatus = status
-        // The unreachable peers may still be running. Treat this peer's group as newly founded, so that their group wins a later merge.
+        // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
+        // this peer's group as newly founded.
         if status == .heldInIsolation { origin = now.hlc }
         // Other members may have taken over this peer's slots while it did not hold the lease.
         retakeOwnedSlots(&effects)

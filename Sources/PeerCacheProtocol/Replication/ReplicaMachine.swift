@@ -107,7 +107,8 @@ package struct ReplicaMachine: Sendable {
         to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
     ) -> ReportResponse {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
-        // Claim to be serving only after a new member has reported its copies. Otherwise it would discard them before we saw them.
+        // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
+        // copy when it learns that the owner is serving. Any writes that only the member has would then be lost.
         let hasReported = !newMembers.contains(requester)
         let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }

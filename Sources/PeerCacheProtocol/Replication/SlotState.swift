@@ -2,8 +2,10 @@ internal import PeerCacheCore
 
 /// Describes one peer's copy of a slot, so that a new owner can choose the best copy.
 package struct SlotCopy: Hashable, Sendable {
-    /// The clock reading at which the group of peers that wrote this copy was founded. When two groups merge, the older group's copies take
-    /// precedence. Zero means unknown. A peer that finds zero in a report uses its own origin instead.
+    /// The time at which this copy's group was founded, as a clock reading. A group is a set of peers that operate as one cluster, such as
+    /// one side of a long partition. When two groups merge, the older group's copies take precedence.
+    ///
+    /// Zero means that the time is unknown. A new owner then assumes that the copy belongs to its own group.
     package var origin: UInt64 = 0
     /// The clock reading at which the owner that wrote this copy took the slot over. The term separates the writes of successive owners:
     /// that owner's stamps are at or above the term, and the stamps of earlier owners are below it.
