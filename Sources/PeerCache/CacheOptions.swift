@@ -56,7 +56,7 @@ public struct CacheOptions: Sendable, Hashable {
     /// How writes propagate to ``CachePeerConfiguration/otherRegions``. Strict caches send nothing. Defaults to `.removals`.
     public var acrossRegions: AcrossRegions
     /// How far the loader's database may lag behind the databases of ``CachePeerConfiguration/otherRegions``, up to ten minutes. After a
-    /// key is removed, loads may return the old data until this time has passed. The cache therefore reloads such values at the end of that
+    /// key is removed, loads may return the old data until this time has passed. Values from such loads therefore expire at the end of that
     /// time. Ignored without other regions. Defaults to 5 s.
     public var sourceLag: Duration
     /// Whether all readers in this process may share one instance of a class-typed value. Enable this if the objects are never mutated, so

@@ -82,8 +82,8 @@ extension GossipMachine {
     }
 
     /// Handles a handshake with another process that has this peer's origin tag. Usually the two processes share the whole ID, because a
-    /// machine was cloned or restored from a snapshot. The process that started later must generate a new ID. If both started at the same
-    /// time, the process that dialled must generate the new ID.
+    /// machine was cloned or restored from a snapshot. The process with the newer member record must generate a new ID. If the records
+    /// have the same clock reading, the process that dialled must generate the new ID.
     mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
         if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }

@@ -9,8 +9,8 @@ import PeerCacheTestTraits
 /// A store estimates the hit ratios that it would have with half as much memory and with twice as much. These tests compare the estimates
 /// with the hit ratios of real stores of those sizes.
 ///
-/// To replay recorded traces as well, set `PEERCACHE_TRACES` to a folder of unpacked `NAME.bin` files. `Benchmarks/README.md` describes
-/// their format.
+/// To replay recorded traces as well, set `PEERCACHE_TRACES` to a folder of unpacked `NAME.bin` files. Their format is described in
+/// `Benchmarks/Sources/peercache-bench/HitRatio/Trace.swift`.
 @Suite(.parallel) struct MissRatioEstimateTests {
     struct Request {
         var key: UInt32
