@@ -39,10 +39,11 @@ struct PlacementBuilder: ~Copyable {
     private let preferences: SlotPreferences
     /// The table under construction. It has the same layout as `table`, but its elements are indices into `peers`.
     private let assignments: UnsafeMutableBufferPointer<UInt16>
+    // With the thread sanitizer, Swift 6.3.1 crashes on `buffer[i] += 1` unless these two buffers are declared with `var`.
     /// The number of slots that each peer has at the current rank.
-    private let loads: UnsafeMutableBufferPointer<Int>
+    private var loads: UnsafeMutableBufferPointer<Int>
     /// The number of peers that have room at the current rank, per zone and in total.
-    private let peersWithRoomByZone: UnsafeMutableBufferPointer<Int>
+    private var peersWithRoomByZone: UnsafeMutableBufferPointer<Int>
     private var peersWithRoom = 0
     /// The slot that ``makeRoom(_:_:)`` examined last, and the number of slots that it may still examine at the current rank.
     private var swapCursor = 0
