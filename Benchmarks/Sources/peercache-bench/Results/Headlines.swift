@@ -15,9 +15,9 @@ enum Headlines {
 
     /// The README has room for only a few rows. The results page has the rest.
     private static let rows = [
-        Row(text: "Local read (`peek`)", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
+        Row(text: "Local read (`peek`) of a plain struct, 10,000 keys", metric: "near.peek.plain.10000.threads1", other: "Caffeine"),
         Row(text: "Remote read, one caller", metric: "rpc.get.1.global.throughput", other: "redis GET", showsTimePerOperation: true),
-        Row(text: "Remote reads, 50 callers", metric: "rpc.get.50.global.throughput", other: "redis GET"),
+        Row(text: "Remote reads, 50 callers, two owners vs. one Redis", metric: "rpc.get.50.global.throughput", other: "redis GET"),
         Row(text: "Values reloaded during a rolling deploy of five instances", metric: "deploy.rolling.loads"),
     ]
     private static let begin = "<!-- Benchmarks/run writes what follows -->\n", end = "<!-- to here -->"
@@ -51,7 +51,7 @@ enum Headlines {
     }
 
     private static func table(_ all: [ComparisonResult]) -> String {
-        var shown = [["operation", "PeerCache", "compared with", "its result", "ratio"]]
+        var shown = [["operation", "PeerCache", "compared with", "baseline", "ratio of medians"]]
         let measurements = all.flatMap(\.records)
         for row in rows {
             guard let measurement = measurements.first(where: { $0.metric == row.metric && (row.other == nil || $0.peer == row.other) })
