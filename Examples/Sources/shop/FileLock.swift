@@ -14,10 +14,16 @@ enum FileLock {
         var description: String { "\(path) is still locked by another process after \(timeout)" }
     }
 
+    struct OpenFailed: Error, CustomStringConvertible {
+        let path: String
+        let code: Int32
+        var description: String { "cannot open \(path): \(String(cString: strerror(code)))" }
+    }
+
     /// Runs `body` while holding an exclusive lock on the file. The file is created if necessary and is never deleted.
     static func with<Result>(path: String, timeout: Duration, _ body: () async throws -> Result) async throws -> Result {
         let descriptor = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else { throw CocoaError(.fileWriteUnknown, userInfo: [NSFilePathErrorKey: path]) }
+        guard descriptor >= 0 else { throw OpenFailed(path: path, code: errno) }
         defer { close(descriptor) }
         let deadline = ContinuousClock.now + timeout
         while flock(descriptor, LOCK_EX | LOCK_NB) != 0 {

@@ -1,4 +1,5 @@
 import PeerCache
+import ServiceLifecycle
 import ShopAPI
 
 // This file converts PeerCache's snapshots and key explanations into the shop's response types.
@@ -22,13 +23,14 @@ extension CachePeer {
             isReady: readiness.isReady, cache: cache, databaseQueries: store.queryCount, productCount: store.productCount)
     }
 
-    /// Waits until the peer is listening and returns the address that other peers connect to. Returns "none" after ten seconds.
-    func listeningAddress() async -> String {
-        for _ in 0..<1_000 {
+    /// Waits until the peer is listening and returns the address that other peers connect to. Returns nil if the shop starts to shut
+    /// down first. That includes a peer that fails to start, because the service group then shuts down the other services.
+    func listeningAddress() async -> String? {
+        while !Task.isCancelled && !Task.isShuttingDownGracefully {
             if let address { return address }
             try? await Task.sleep(for: .milliseconds(10))
         }
-        return "none"
+        return nil
     }
 }
 

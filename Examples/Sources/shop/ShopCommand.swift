@@ -1,4 +1,5 @@
 import ArgumentParser
+import Foundation
 import Hummingbird
 import Logging
 import NIOCore
@@ -31,8 +32,7 @@ struct ShopCommand: AsyncParsableCommand {
         logger.logLevel = settings.logLevel
         if settings.exitWithParent { ParentWatch.start() }
 
-        let store = try await ProductStore.open(
-            path: settings.database, productCount: settings.productCount, queryDelay: settings.queryDelay)
+        let store = try await openStore(settings)
         let peer = try CachePeer(configuration: settings.peerConfiguration(logger: logger))
         // If the database is down, keep serving products for up to an hour after they expire.
         let options = CacheOptions(ttl: .seconds(300), copies: 2, staleFor: .seconds(3_600))
@@ -48,7 +48,8 @@ struct ShopCommand: AsyncParsableCommand {
             configuration: .init(address: .hostname(settings.host, port: settings.port), serverName: "shop"),
             onServerRunning: { channel in
                 let port = channel.localAddress?.port ?? settings.port
-                let address = await peer.listeningAddress(), admin = peer.adminAddress.map { " admin=\($0)" } ?? ""
+                guard let address = await peer.listeningAddress() else { return }
+                let admin = peer.adminAddress.map { " admin=\($0)" } ?? ""
                 StandardOutput.print("listening http=\(settings.host):\(port) peer=\(address)\(admin)")
             },
             logger: logger)
@@ -64,6 +65,29 @@ struct ShopCommand: AsyncParsableCommand {
         var group = ServiceGroupConfiguration(
             services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)
         group.maximumGracefulShutdownDuration = .seconds(20)
-        try await ServiceGroup(configuration: group).run()
+        do {
+            try await ServiceGroup(configuration: group).run()
+        } catch let error as PeerCacheError where error.code == .addressUnavailable {
+            throw StartupError(
+                description: "\(error)\nSet the cache peer's address with --host (SHOP_HOST) and --peer-port (SHOP_PEER_PORT)"
+                    + (settings.adminPort == nil ? "." : ", and the admin port with --admin-port (SHOP_ADMIN_PORT)."))
+        } catch let error as IOError where [EADDRINUSE, EADDRNOTAVAIL, EACCES].contains(error.errnoCode) {
+            // The peer reports its bind errors as `PeerCacheError`, so this error comes from the HTTP server.
+            let reason = String(cString: strerror(error.errnoCode))
+            throw StartupError(
+                description: "The HTTP server cannot listen on \(settings.host):\(settings.port): \(reason). "
+                    + "Set --port (SHOP_PORT) to a free port and --host (SHOP_HOST) to an address of this machine.")
+        }
+    }
+
+    private func openStore(_ settings: ShopSettings) async throws -> ProductStore {
+        do {
+            return try await ProductStore.open(
+                path: settings.database, productCount: settings.productCount, queryDelay: settings.queryDelay)
+        } catch let error as FileLock.OpenFailed {
+            throw StartupError(
+                description: "--database (SHOP_DATABASE) is '\(settings.database)': \(error). "
+                    + "Use a path in a directory that exists and is writable.")
+        }
     }
 }

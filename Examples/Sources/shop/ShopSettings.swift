@@ -72,7 +72,7 @@ struct ShopOptions: ParsableArguments {
     @Option(help: "Shared secret of at least 16 bytes. Use SHOP_SECRET to keep it out of the process list. (default: none)")
     var secret: String?
 
-    @Option(name: .customLong("memory-mb"), help: "Cache memory limit in MiB. (default: 64)")
+    @Option(name: .customLong("memory-mb"), help: "Cache memory limit in MiB, at least 2. (default: 64)")
     var memoryMB: Int?
 
     @Option(name: .customLong("query-delay-ms"), help: "Delay added to every database query, in milliseconds, 0...60000. (default: 3)")
@@ -102,7 +102,7 @@ struct ShopOptions: ParsableArguments {
             productCount: try number(products, "--products", "SHOP_PRODUCTS", default: 20_000, in: 1...1_000_000),
             cluster: try setting(cluster, "SHOP_CLUSTER", default: "shop"),
             secret: secret.isEmpty ? nil : secret,
-            memoryMegabytes: try number(memoryMB, "--memory-mb", "SHOP_MEMORY_MB", default: 64, in: 1...1_048_576),
+            memoryMegabytes: try number(memoryMB, "--memory-mb", "SHOP_MEMORY_MB", default: 64, in: 2...1_048_576),
             queryDelay: .milliseconds(try number(queryDelayMS, "--query-delay-ms", "SHOP_QUERY_DELAY_MS", default: 3, in: 0...60_000)),
             logLevel: logLevel,
             exitWithParent: exitWithParent)
@@ -115,6 +115,12 @@ struct ShopOptions: ParsableArguments {
         }
         guard dns.isEmpty else { throw ValidationError("--dns (SHOP_DNS) is '\(dns)'. Use a name and a port, such as shop-peers:7600.") }
         let peers = try setting(peers, "SHOP_PEERS", default: "").split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
+        for peer in peers {
+            guard let colon = peer.lastIndex(of: ":"), let port = UInt16(peer[peer.index(after: colon)...]), port > 0 else {
+                throw StartupError(
+                    description: "--peers (SHOP_PEERS) contains '\(peer)'. Use a host and a port in 1...65535, such as 127.0.0.1:7600.")
+            }
+        }
         return peers.isEmpty ? .none : .peers(peers)
     }
 
