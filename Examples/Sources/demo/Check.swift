@@ -24,10 +24,12 @@ struct CheckSetupError: Error, CustomStringConvertible {
 /// The environment in which checks run. It provides the shops and a supply of products that the background traffic never reads.
 final class CheckEnvironment: Sendable {
     let shops: Shops
+    let screen: Screen
     private let freeProducts: Mutex<ClosedRange<Int>>
 
-    init(shops: Shops, freeProducts: ClosedRange<Int>) {
+    init(shops: Shops, screen: Screen, freeProducts: ClosedRange<Int>) {
         self.shops = shops
+        self.screen = screen
         self.freeProducts = Mutex(freeProducts)
     }
 

@@ -1,9 +1,9 @@
 import ShopAPI
 
-/// Check (e) verifies that a fourth instance can join under load and soon serves reads from the cache.
+/// Check (e) verifies that a new instance can join under load and soon serves reads from the cache.
 struct CheckJoin: Check {
     let letter = "e"
-    let name = "a fourth instance joins under load"
+    let name = "a new instance joins under load"
     private static let hitRatioMin = 0.5
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
@@ -23,6 +23,7 @@ struct CheckJoin: Check {
         let cache = try await ShopClient(joined).statistics().cache
         let queries = try await stage.shops.all.asyncMap { try await ShopClient($0).statistics().databaseQueries }.reduce(0, +)
 
+        // `hits` includes every read that another peer answered, even if that peer had to load the product.
         let hits = cache.hits - first.hits
         let reads = hits + cache.misses - first.misses
         let share = Double(hits) / Double(max(1, reads))
@@ -31,7 +32,8 @@ struct CheckJoin: Check {
             passed: failed == 0 && hits > 0 && share >= Self.hitRatioMin,
             detail: "\(joined.name) was listening after \(decimal(listening.milliseconds, 0)) ms, "
                 + "all \(stage.shops.all.count) instances saw each other after \(decimal(member.milliseconds, 0)) ms, "
-                + "\(decimal(100 * share, 1)) % of its \(reads) reads in the next 3 s were hits, "
+                + "\(decimal(100 * share, 1)) % of its \(reads) reads in the next 3 s were served from its own cache "
+                + "or by another instance (which may have queried the database), "
                 + "\(failed) requests failed\(failures.reasons), \(queries - queriesBefore) database queries in total during the check",
             figures: [
                 "listeningMilliseconds": listening.milliseconds, "memberMilliseconds": member.milliseconds, "reads": Double(reads),

@@ -42,7 +42,7 @@ struct CheckKill: Check {
         let failed = failures.count + problems.count, saveErrors = savers.problems
         return CheckOutcome(
             passed: failed == 0 && saveErrors.isEmpty && share <= Self.reloadedFractionMax,
-            detail: "\(victim.name) (\(status)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
+            detail: "\(victim.name) (\(status.summary)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
                 + ", \(saveErrors.count) of \(savers.saved + saveErrors.count) saves failed" + (saveErrors.first.map { " (\($0))" } ?? "")
                 + ", \(reloaded) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were reloaded from the database, "

@@ -1,9 +1,9 @@
 import Foundation
 
-/// Check (g) takes the database down for ten seconds. Cached products must still be served, even if they expire during the outage.
+/// Check (g) takes the database down for at least ten seconds. Cached products must still be served, even if they expire meanwhile.
 struct CheckOutage: Check {
     let letter = "g"
-    let name = "the database is down for ten seconds"
+    let name = "the database is down for at least ten seconds"
     private static let products = 300
     private static let outage = Duration.seconds(10)
 
@@ -27,13 +27,13 @@ struct CheckOutage: Check {
         let uncachedID = try stage.takeProducts(1).lowerBound
         let isDown = (try? await client.product(uncachedID)) == nil
         database.end()
+        let downtime = ContinuousClock.now - start
         let after = await stage.read([uncachedID], from: shops)
 
         return CheckOutcome(
             passed: problems.isEmpty && isDown && after.isEmpty,
-            detail:
-                "\(ids.count) cached products expired during a \(decimal((ContinuousClock.now - start).milliseconds / 1_000, 0)) s "
-                + "database outage: \(problems.count) of \(reads) reads of them failed\(problems.first.map { " (\($0))" } ?? "")"
+            detail: "\(ids.count) cached products expired during a database outage of \(decimal(downtime.milliseconds / 1_000, 1)) s: "
+                + "\(problems.count) of \(reads) reads of them failed\(problems.first.map { " (\($0))" } ?? "")"
                 + (isDown ? "" : "; an uncached product was unexpectedly returned")
                 + (after.first.map { "; after the outage: \($0)" } ?? ""),
             figures: ["products": Double(ids.count), "reads": Double(reads), "failedReads": Double(problems.count)])

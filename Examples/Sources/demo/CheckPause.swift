@@ -15,7 +15,11 @@ struct CheckPause: Check {
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         // Make sure that there are three instances, so that the unpaused ones form a majority.
         let missing = 3 - stage.shops.all.count
-        if missing > 0 { _ = try await stage.shops.start(missing) }
+        if missing > 0 {
+            let started = try await stage.shops.start(missing)
+            let names = started.map { $0.name }.joined(separator: " and ")
+            stage.screen.printMessage("Starting \(names), so that two of three instances keep running during the pause …")
+        }
         _ = try await stage.shops.waitForCluster()
         let shops = stage.shops.all, owner = shops[0]
         let ids = try await Self.counters(ownedBy: owner, among: Self.candidates)

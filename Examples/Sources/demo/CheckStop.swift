@@ -34,8 +34,9 @@ struct CheckStop: Check {
         let failed = failures.count + problems.count
         return CheckOutcome(
             passed: failed == 0 && status == .exited(0),
-            detail: "\(leaving.name) exited after \(decimal(stopped.milliseconds, 0)) ms (\(status)), the others saw it leave after "
-                + "\(decimal(detectionTime.milliseconds, 0)) ms, \(failed) requests to them failed\(failures.reasons)"
+            detail: "\(leaving.name) exited after \(decimal(stopped.milliseconds, 0)) ms (\(status.summary)), "
+                + "the others saw it leave after \(decimal(detectionTime.milliseconds, 0)) ms, "
+                + "\(failed) requests to them failed\(failures.reasons)"
                 + (problems.first.map { " (\($0))" } ?? "")
                 + ", \(ownFailures.count) requests to \(leaving.name) failed; "
                 + "\(reloaded) of the \(owned.count) products it owned were reloaded from the database",

@@ -31,7 +31,7 @@ struct DemoRun: Sendable {
             zipf: Zipf(ids: Self.trafficProducts, exponent: demo.zipf, seed: demo.seed), seed: demo.seed,
             requestsPerSecond: demo.rate, callersPerShop: demo.callers)
         shops = Shops(settings: settings, traffic: traffic)
-        stage = CheckEnvironment(shops: shops, freeProducts: Self.checkProducts)
+        stage = CheckEnvironment(shops: shops, screen: screen, freeProducts: Self.checkProducts)
     }
 
     /// Runs the demo and returns once all shop processes have exited. Throws if the cluster does not form.
@@ -43,7 +43,7 @@ struct DemoRun: Sendable {
             _ = try await shops.start(3)
             let formed = try await shops.waitForCluster(timeout: .seconds(60))
             screen.printMessage(
-                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Background traffic: \(requestsPerSecond) requests/s.")
+                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Target for background traffic: \(requestsPerSecond) requests/s.")
             let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
             screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
             screen.printMessage(LiveTable.legend)

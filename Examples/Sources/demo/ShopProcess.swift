@@ -97,7 +97,7 @@ final class ShopProcess: Sendable {
     }
 
     private func finish(_ status: TerminationStatus) {
-        listening.fail(EndedEarly(name: name, status: "\(status)", log: log))
+        listening.fail(EndedEarly(name: name, status: status.summary, log: log))
         ended.succeed(status)
     }
 
@@ -161,6 +161,16 @@ final class ShopProcess: Sendable {
             change(&state)
             guard let processID = state.processID else { return }
             _ = Foundation.kill(processID, number)
+        }
+    }
+}
+
+extension TerminationStatus {
+    /// Describes how the process ended, such as "exit status 0" or "killed by signal 9".
+    var summary: String {
+        switch self {
+        case .exited(let code): return "exit status \(code)"
+        case .signaled(let signal): return "killed by signal \(signal)"
         }
     }
 }
