@@ -86,7 +86,7 @@ extension Settings {
             switch text("role")?.lowercased() {
             case nil, "peer": return .peer
             case "proxy": return .observer
-            default: throw invalidValueError("role", "write peer or proxy")
+            default: throw invalidValueError("role", "expected peer or proxy")
             }
         }
     }
@@ -96,7 +96,7 @@ extension Settings {
             switch (text("peers"), text("dns")) {
             case (nil, nil): return .none
             case (_?, nil):
-                let addresses = list("peers"), advice = "write HOST:PORT,HOST:PORT, where 7600 is the usual port"
+                let addresses = list("peers"), advice = "expected HOST:PORT,HOST:PORT, where 7600 is the usual port"
                 guard !addresses.isEmpty else { throw invalidValueError("peers", advice) }
                 for address in addresses { _ = try endpoint(address, of: "peers", advice: advice) }
                 return .peers(addresses)
@@ -104,11 +104,11 @@ extension Settings {
                 // Names that begin with an underscore are SRV records, which include the port.
                 if name.hasPrefix("_") {
                     guard name.utf8.count <= 253, PeerAddress.isHost(name) else {
-                        throw invalidValueError("dns", "write the name of an SRV record without a port, in at most 253 bytes")
+                        throw invalidValueError("dns", "expected the name of an SRV record without a port, in at most 253 bytes")
                     }
                     return .dns(service: name)
                 }
-                let address = try endpoint(name, of: "dns", advice: "write NAME:PORT, or the name of an SRV record, which begins with _")
+                let address = try endpoint(name, of: "dns", advice: "expected NAME:PORT, or the name of an SRV record beginning with _")
                 return .dns(address.host, port: address.port)
             case (_?, _?):
                 throw Self.configurationError("both \(displayName("peers")) and \(displayName("dns")) are set; use only one of them")
@@ -139,7 +139,7 @@ extension Settings {
             for part in list("otherRegion") {
                 let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(SettingText.trimmingWhitespace)
                 if pair.count == 2 { name = pair[0] }
-                let address = pair.last ?? "", advice = "write NAME=HOST:PORT, for example us=cache.us.example.com:7600"
+                let address = pair.last ?? "", advice = "expected NAME=HOST:PORT, for example us=cache.us.example.com:7600"
                 guard !part.contains("@"), !name.isEmpty else { throw invalidValueError("otherRegion", advice) }
                 _ = try endpoint(address, of: "otherRegion", advice: advice)
                 addresses[name, default: []].append(address)

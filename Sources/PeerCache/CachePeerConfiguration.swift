@@ -129,8 +129,8 @@ public struct CachePeerConfiguration: Sendable {
     /// Describes the size limit for values and the setting that it comes from. Error messages use this text.
     func describeValueLimit(_ limit: Int) -> String {
         limit == limits.valueBytesMax
-            ? "the limit is \(limit): raise \(settingNames.valueBytesMax) on all peers"
-            : "the limit is \(limit), an eighth of the store, which has three quarters of \(settingNames.memory): raise \(settingNames.memory) on all peers"
+            ? "the limit is \(limit) bytes. To allow larger values, raise \(settingNames.valueBytesMax) on all peers"
+            : "the limit is \(limit) bytes (3/32 of the memory). To allow larger values, raise \(settingNames.memory) on all peers"
     }
 
     /// Whether a process stores a share of the keys or only uses the caches.

@@ -65,7 +65,9 @@ struct NodeCommand: AsyncParsableCommand {
     var memory: [String] = []
 
     @Option(
-        help: .init("The maximum value size, up to 64MB and 1/8 of the store. Must match on all peers. Default: 8MB.", valueName: "size"))
+        help: .init(
+            "Maximum value size, up to 64MB and 3/32 of --memory. Must match on all peers. Default: 8MB (6MB with the default --memory).",
+            valueName: "size"))
     var valueMax: [String] = []
 
     @Option(help: .init("This node's zone. Replicas of a key are placed in different zones if possible.", valueName: "name"))
@@ -76,7 +78,7 @@ struct NodeCommand: AsyncParsableCommand {
 
     @Option(
         help: .init(
-            "Clusters in other regions that invalidate keys written here, for example us=cache.us.example.com:7600.",
+            "Another region's name and address, such as us=cache.us.example.com:7600. Writing a key here invalidates it there.",
             valueName: "name=host:port,…")
     )
     var otherRegion: [String] = []
@@ -113,7 +115,10 @@ struct NodeCommand: AsyncParsableCommand {
     @Flag(help: "Keep the databases' keys off the admin page and out of logs, for example if they are session IDs.")
     var hideKeys = false
 
-    @Option(help: .init("A majority of the initial peers. Must match the applications that use strict caches.", valueName: "count"))
+    @Option(
+        help: .init(
+            "How many peers must join before a new cluster serves strict caches. Use over half the cluster. Must match on all peers.",
+            valueName: "count"))
     var minimumPeers: [String] = []
 
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))

@@ -135,12 +135,12 @@ import PeerCacheTestTraits
         expectProblem(["role": "proxy"], "--peers", "--dns")
         expectProblem(["role": "master"], "peer or proxy")
         expectProblem(["admin": "0.0.0.0:7601"], "--admin-token-file")
-        expectProblem(["minimumPeers": "0"], "1...65535")
+        expectProblem(["minimumPeers": "0"], "from 1 to 65535")
         let peer = try CachePeer(configuration: try configuration([:]))
         for (options, advice) in [
             ([:], "--redis (PEERCACHE_REDIS) is missing"), (["redis": "0.0.0.0:6379"], "--redis-password-file"),
             (["redis": "6379"], "HOST:PORT"),
-            (["redis": "127.0.0.1:0", "copies": "8"], "1...7"),
+            (["redis": "127.0.0.1:0", "copies": "8"], "from 1 to 7"),
         ] as [([String: String], String)] {
             do {
                 _ = try settings(options).redisPort(peer)

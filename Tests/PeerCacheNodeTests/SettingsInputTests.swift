@@ -183,7 +183,7 @@ import PeerCacheTestTraits
         ("--peers", "a:1,b", "\"b\" has no port"), ("--peers", "a:1 b:2", "commas"), ("--dns", "cache", "has no port"),
         ("--bind", "7600", "has no host"), ("--advertise", "0.0.0.0:1", "leave the option out"), ("--tier", "rediss://h", "TLS"),
         ("--cluster", String(repeating: "c", count: 129), "129 bytes"), ("--zone", String(repeating: "z", count: 65), "65 bytes"),
-        ("--databases", "0", "1...1024"), ("--databases", "a,a", "duplicate"),
+        ("--databases", "0", "from 1 to 1024"), ("--databases", "a,a", "duplicate"),
         ("--databases", String(repeating: "d", count: 129), "128 bytes"),
     ])
     func errorsNameTheOptionAndTheCause(option: String, value: String, cause: String) throws {

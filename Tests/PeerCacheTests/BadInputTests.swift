@@ -70,6 +70,8 @@ import PeerCacheTestTraits
                     let reasons = foreignPeer.readiness.reasons.joined()
                     #expect(reasons.isEmpty == advice.contains("hashKey"), "\(reasons)")
                     #expect(reasons.contains(address) == reasons.contains(advice), "\(reasons)")
+                    // The admin page recognizes a rejected join by these words.
+                    #expect(reasons.contains(" cannot be joined: ") == reasons.contains(advice), "\(reasons)")
                     foreignPeer.warnIfAlone()
                     #expect(log.lines.contains { $0.contains("warning No other peers found") && $0.contains(address) })
                 }

@@ -63,9 +63,9 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [
-        ("memory", "1.5", "write an amount with its unit, for example 128MB or 2GB"), ("bind", "7600", "write HOST:PORT"),
-        ("minimumPeers", "0", "write 1...65535"), ("role", "master", "write peer or proxy"), ("peers", "a", "write HOST:PORT,HOST:PORT"),
-        ("secretFile", "/no/such/file", "it cannot be read"),
+        ("memory", "1.5", "expected a size with a unit, for example 128MB or 2GB"), ("bind", "7600", "expected HOST:PORT"),
+        ("minimumPeers", "0", "expected a number from 1 to 65535"), ("role", "master", "expected peer or proxy"),
+        ("peers", "a", "expected HOST:PORT,HOST:PORT"), ("secretFile", "/no/such/file", "the file cannot be read"),
     ])
     func invalidSettingErrorSuggestsARemedy(name: String, value: String, advice: String) throws {
         let error = #expect(throws: PeerCacheError.self) { try read([name: ConfigValue(.string(value), isSecret: false)]) }
@@ -90,7 +90,8 @@ import PeerCacheTestTraits
         let error = #expect(throws: PeerCacheError.self) { try read(["secret": "two words, long enough"]) }
         #expect(
             try #require(error).message
-                == "PEERCACHE_SECRET has white space in it; it needs 16 bytes or more without white space: openssl rand -hex 32")
+                == "PEERCACHE_SECRET has white space in it; expected at least 16 bytes without white space. "
+                + "To generate a value, run: openssl rand -hex 32")
     }
 }
 #endif

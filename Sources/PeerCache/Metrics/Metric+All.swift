@@ -10,8 +10,9 @@ extension Metric {
 
     private static let caches: [Metric] = [
         Metric(
-            name: "hits_total", kind: .counter, help: "Reads served by the near cache, the local store or another peer", label: "served",
-            source: .caches([("near", .nearHits), ("own", .ownHits), ("peer", .peerHits)])),
+            name: "hits_total", kind: .counter,
+            help: "Reads served by the near cache, the local store or another peer, even if that peer had to load the value",
+            label: "served", source: .caches([("near", .nearHits), ("own", .ownHits), ("peer", .peerHits)])),
         Metric(
             name: "misses_total", kind: .counter,
             help: "Reads that found no cached value and were loaded locally or returned nothing, by reason",
@@ -76,7 +77,8 @@ extension Metric {
         },
         Metric(
             name: "pending_slots", kind: .gauge,
-            help: "Slots waiting to be fetched, kept for a new owner, with an out-of-sync replica, or on which this peer cannot vote yet",
+            help: "Slots with unfinished work, by state. unsettled: not fetched yet. owed: kept for a new owner. "
+                + "dirty: a replica missed a write. silent: not served for strict caches yet",
             label: "state",
             source: .read { stats in
                 let counts = [
@@ -89,7 +91,8 @@ extension Metric {
         gauge("store_limit_bytes", "Capacity of the store in bytes") { Double($0.memory.limit) },
         Metric(
             name: "hit_ratio", kind: .gauge,
-            help: "Hit ratio in the last minute, with estimates for half and double the memory", label: "memory",
+            help: "This process's hit ratio in the last minute, with estimates for half and double the memory. "
+                + "A read served by another peer counts as a hit, even if that peer had to load the value", label: "memory",
             source: .read { stats in
                 guard let ratios = stats.hitRatios else { return [] }
                 return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {

@@ -35,11 +35,11 @@ extension CachePeerConfiguration {
             try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (the bound port) or 1...65535")
         }
         try check(
-            memory.bytes >= Self.memoryBytesMin, "memory", "\(memory.bytes) bytes",
-            "use at least \(Self.memoryBytesMin) bytes, for example .megabytes(2)")
+            memory.bytes >= Self.memoryBytesMin, "memory", describeSize(memory.bytes),
+            "use at least \(describeSize(Self.memoryBytesMin)), for example .megabytes(2)")
         try check(
-            memory.bytes <= ceiling.bytes, "memory", "\(memory.bytes) bytes",
-            "this process is limited to \(ceiling.bytes) bytes (\(ceiling.source)); use less, and leave room for the application")
+            memory.bytes <= ceiling.bytes, "memory", describeSize(memory.bytes),
+            "this process is limited to \(describeSize(ceiling.bytes)) (\(ceiling.source)); use less, and leave room for the application")
         try check(
             1...WireLimits.valueBytesCeiling ~= limits.valueBytesMax, "limits.valueBytesMax", limits.valueBytesMax,
             "use 1...\(WireLimits.valueBytesCeiling)")
@@ -148,6 +148,13 @@ extension CachePeerConfiguration {
             )
             return .insecure
         }
+    }
+
+    /// Formats a size for an error message. Small sizes are never rounded, because they are compared with a minimum of only 2 MiB.
+    private func describeSize(_ bytes: Int) -> String {
+        if bytes > 0, bytes.isMultiple(of: 1 << 30) { return "\(bytes >> 30) GiB" }
+        if bytes > 0, bytes.isMultiple(of: 1 << 20) { return "\(bytes >> 20) MiB" }
+        return bytes > 16 << 20 ? "about \(bytes >> 20) MiB" : "\(bytes) bytes"
     }
 
     private func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {

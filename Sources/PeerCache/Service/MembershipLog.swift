@@ -16,12 +16,12 @@ enum MembershipLog {
         case .placementChanged: break
         case .addressUnreachable(let address):
             logger.warning(
-                "other peers cannot reach the advertised address; set `advertise`", metadata: [LogKey.address.rawValue: "\(address)"])
+                "Other peers cannot reach the advertised address; set `advertise`", metadata: [LogKey.address.rawValue: "\(address)"])
         case .addressConflict(let first, let second):
             logger.warning("Two peers advertise the same address", metadata: [LogKey.peer.rawValue: "\(first), \(second)"])
         case .isolated:
             logger.warning(
-                "More than half of the peers are unresponsive; check this peer's network connectivity",
+                "More than half of the peers are unresponsive; check that they are running and that this peer can reach them",
                 metadata: [
                     LogKey.address.rawValue: "\(describeUnresponsive(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"
                 ])
@@ -70,7 +70,7 @@ extension ForeignReason {
         case .cluster: "it belongs to another cluster; compare `cluster` on both peers"
         case .secret: "it has a different shared secret; compare `security` on both peers"
         case .version:
-            "there is no common protocol version; compare the PeerCache versions, and check that the address belongs to a peer"
+            "there is no common protocol version; check that the address is a peer port (not Redis), then compare the PeerCache versions"
         case .encryption: "only one of the two peers uses TLS; all peers need the same kind of `security`"
         case .certificate:
             "one peer rejects the other's certificate; compare the names, roots and validity of both, and check that a certificate "

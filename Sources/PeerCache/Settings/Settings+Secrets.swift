@@ -28,7 +28,8 @@ extension Settings {
             default: nil
             }
         if let problem {
-            throw Self.configurationError("\(origin) \(problem); it needs 16 bytes or more without white space: openssl rand -hex 32")
+            throw Self.configurationError(
+                "\(origin) \(problem); expected at least 16 bytes without white space. To generate a value, run: openssl rand -hex 32")
         }
         warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
         return secret
@@ -43,16 +44,15 @@ extension Settings {
         }
         let bytes: [UInt8]
         do { bytes = try SmallFile.readText(path) } catch {
-            let advice = "it cannot be read (\(error)); write the path of a file that this user may read"
+            let advice = "the file cannot be read (\(error)); expected the path of a readable file"
             // The user may have given the secret itself instead of a path, so print the value only if it looks like a path.
             let isPath = ["/", "./", "../", "~/"].contains { path.hasPrefix($0) } && !path.contains { "+=".contains($0) }
             throw isPath
                 ? invalidValueError(file, advice)
-                : Self.configurationError(
-                    "\(displayName(file)) names a file, but \(advice). To give the value itself, use \(Self.variable(name))")
+                : Self.configurationError("\(displayName(file)): \(advice). To pass the value directly, set \(Self.variable(name)) instead")
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw invalidValueError(file, "the file is not UTF-8 or UTF-16 text; use openssl rand -hex 32")
+            throw invalidValueError(file, "the file is not UTF-8 or UTF-16 text. To generate a value, run: openssl rand -hex 32")
         }
         return (text, "\(displayName(file)) is \"\(path)\": the file")
     }

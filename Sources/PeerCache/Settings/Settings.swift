@@ -76,7 +76,7 @@ package struct Settings: Sendable {
     package func number(_ name: String, _ range: ClosedRange<Int>) throws(PeerCacheError) -> Int? {
         guard let text = text(name) else { return nil }
         guard let number = Int(text), range.contains(number) else {
-            throw invalidValueError(name, "write \(range.lowerBound)...\(range.upperBound)")
+            throw invalidValueError(name, "expected a number from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
     }
@@ -85,16 +85,16 @@ package struct Settings: Sendable {
         switch text(name)?.lowercased() {
         case "true", "yes", "on", "1": return true
         case nil, "false", "no", "off", "0": return false
-        default: throw invalidValueError(name, "write true or false")
+        default: throw invalidValueError(name, "expected true or false")
         }
     }
 
     /// Parses a size such as `128MB`, `0.5 GiB`, `256Mi` or `268435456`. All units are multiples of 1,024.
     func bytes(_ name: String) throws(PeerCacheError) -> Int? {
         guard let text = text(name) else { return nil }
-        let advice = "write an amount with its unit, for example 128MB or 2GB"
+        let advice = "expected a size with a unit, for example 128MB or 2GB"
         // "1,024MB" and "1,5GB" mean different things in different countries.
-        guard !text.contains(",") else { throw invalidValueError(name, "a comma is ambiguous; write 1.5GB or 1024MB, for example") }
+        guard !text.contains(",") else { throw invalidValueError(name, "a comma is ambiguous; use a size such as 1.5GB or 1024MB") }
         guard let match = text.uppercased().wholeMatch(of: /([0-9.]+(?:E\+?[0-9]+)?)\s*(?:([KMGT])I?)?(B?)/), let count = Double(match.1)
         else { throw invalidValueError(name, advice) }
         let shift = ["K": 10, "M": 20, "G": 30, "T": 40][match.2 ?? ""] ?? 0
@@ -103,7 +103,7 @@ package struct Settings: Sendable {
             throw invalidValueError(name, "\(advice). A number without a unit counts as bytes")
         }
         guard let bytes = Int(exactly: (count * Double(1 << shift)).rounded(.down)) else {
-            throw invalidValueError(name, "the amount is too large; write 128MB or 2GB, for example")
+            throw invalidValueError(name, "the size is too large; use a size such as 128MB or 2GB")
         }
         return bytes
     }
@@ -112,7 +112,7 @@ package struct Settings: Sendable {
 
     package func endpoint(_ name: String) throws(PeerCacheError) -> CachePeerConfiguration.Endpoint? {
         guard let text = text(name) else { return nil }
-        return try endpoint(text, of: name, ports: 0...65_535, advice: "write HOST:PORT")
+        return try endpoint(text, of: name, ports: 0...65_535, advice: "expected HOST:PORT")
     }
 
     /// Parses one address of the setting `name`. The error gives `advice`, followed by what is wrong with the address.
@@ -135,7 +135,7 @@ package struct Settings: Sendable {
         if host.hasPrefix("["), host.hasSuffix("]") {
             host = host.dropFirst().dropLast()
         } else if host.contains(":") {
-            throw addressError("has several colons; write an IPv6 address in brackets, as in [::1]:7600")
+            throw addressError("has several colons; put an IPv6 address in brackets, as in [::1]:7600")
         }
         guard !host.isEmpty else { throw addressError("has no host") }
         guard PeerAddress.isHost(host), host.utf8.count <= 255, !host.contains(where: { "\"'".contains($0) }) else {

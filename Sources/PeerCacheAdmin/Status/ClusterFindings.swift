@@ -108,7 +108,11 @@ extension ClusterStatus {
     private var operationalFindings: [Finding] {
         var found: [Finding] = []
         let notReady = present.filter { member in member.status != .leaving && member.reported.map { !$0.reasons.isEmpty } == true }
-        if !notReady.isEmpty {
+        // A rejected peer knows no other members, so it is the only peer in the list. `CachePeer.readiness` produces this reason.
+        if let reason = notReady.first?.reported?.reasons.first(where: { $0.contains(" cannot be joined: ") }) {
+            let title = "\(notReady[0].title) cannot join the cluster", detail = "\(reason.prefix(1).uppercased())\(reason.dropFirst())."
+            found.append(.wrong(title, detail, remedy: "Fix the cause, and restart any peer whose settings you change."))
+        } else if !notReady.isEmpty {
             let slots = notReady.reduce(0) { $0 + ($1.reported?.unsettled ?? 0) }
             let reasons = notReady.count == 1 ? (notReady[0].reported?.reasons ?? []) : notReady.map(\.title)
             found.append(

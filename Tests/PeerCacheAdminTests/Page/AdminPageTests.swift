@@ -64,6 +64,16 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func rejectedJoinNeedsAnOperator() {
+        var status = ClusterFixture.alone.status
+        let reason = "no other peer was found, and 10.0.0.1:7600 cannot be joined: it has a different shared secret"
+        status.members[0].updateStatus { $0.reasons = [reason] }
+        let finding = status.findings.first
+        #expect(finding?.title == "web-1 cannot join the cluster")
+        #expect(finding?.level == .wrong)
+        #expect(finding?.remedy.contains("Nothing to do") == false)
+    }
+
     /// In this fixture, the database is down and one peer has crashed. The crash is recent, so the cluster still expects that peer to
     /// restart.
     @Test func failuresWithOneCauseShareOneFinding() throws {

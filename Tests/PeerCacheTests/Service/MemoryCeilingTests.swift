@@ -76,7 +76,7 @@ import PeerCacheTestTraits
         let ceiling = MemoryCeiling(bytes: 512 << 20, source: "the limit in /sys/fs/cgroup/memory.max")
         let error = #expect(throws: PeerCacheError.self) { try configuration.validated(me: .random(), ceiling: ceiling) }
         #expect(error?.code == .invalidConfiguration)
-        for part in ["memory is 8589934592 bytes", "536870912", "/sys/fs/cgroup/memory.max"] {
+        for part in ["memory is 8 GiB", "512 MiB", "/sys/fs/cgroup/memory.max"] {
             #expect(error?.message.contains(part) == true, "\(error?.message ?? "")")
         }
         configuration.memory = .megabytes(512)

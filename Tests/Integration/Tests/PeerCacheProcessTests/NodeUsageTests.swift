@@ -15,7 +15,7 @@ struct NodeUsageTests {
         process.waitUntilExit()
         #expect(process.terminationStatus == 64)
         #expect(
-            text.contains("Error: --memory (PEERCACHE_MEMORY) is \"lots\": write an amount with its unit, for example 128MB or 2GB"),
+            text.contains("Error: --memory (PEERCACHE_MEMORY) is \"lots\": expected a size with a unit, for example 128MB or 2GB"),
             "\(text)")
     }
 }
