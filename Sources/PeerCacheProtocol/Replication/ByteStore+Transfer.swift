@@ -80,12 +80,10 @@ extension ByteStore {
                 if case .mergeRemovals = mode { continue }
                 if case .mergeDiverged(let since) = mode {
                     guard entry.stamp.clock >= since else { continue }
-                    if let local = entryInfo(id, entry.key.bytes) {
+                    if !isVersioned(id.cache), let local = entryInfo(id, entry.key.bytes) {
                         guard isReloadable(id.cache), local.stamp != entry.stamp else { continue }
-                        guard isVersioned(id.cache) else {
-                            invalidate(id, entry.key.bytes, through: entry.stamp, context)
-                            continue
-                        }
+                        invalidate(id, entry.key.bytes, through: entry.stamp, context)
+                        continue
                     }
                 }
             }
@@ -163,7 +161,8 @@ extension ByteStore {
             let shouldKeep =
                 switch mode {
                 case .replace(let since): entry.stamp.clock >= since && isPossiblyCurrent
-                case .replaceDiverged(let since): entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache))
+                case .replaceDiverged(let since):
+                    entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache) || isVersioned(cache))
                 case .merge, .mergeDiverged, .mergeRemovals: true
                 }
             if !shouldKeep {

@@ -124,10 +124,6 @@ import PeerCacheTestTraits
     }
 
     @Test func clusterKeepsItsValuesWhenPeerThatStartedAloneJoins() async throws {
-        final class Addresses: PeerDiscovery {
-            let known = Lock<[String]>([])
-            func peers() async throws -> [String] { known.withLock(\.self) }
-        }
         try await withCluster(of: 2) { peers in
             for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
             try await set(0..<40, to: 5, at: peers[0])
@@ -175,10 +171,6 @@ import PeerCacheTestTraits
     /// In a versioned cache, an invalidation stores no tombstone. An invalidation on a lone peer must still take effect in the cluster that
     /// the peer joins later.
     @Test func invalidationInVersionedCacheCarriesOverWhenGroupsMerge() async throws {
-        final class Addresses: PeerDiscovery {
-            let known = Lock<[String]>([])
-            func peers() async throws -> [String] { known.withLock(\.self) }
-        }
         func versioned(_ peer: CachePeer) -> Cache<Int, String> {
             peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
         }
@@ -196,6 +188,27 @@ import PeerCacheTestTraits
                 try await eventually("the invalidated values are gone") { try await caches[0].getMany(Array(0..<40)).isEmpty }
                 // The other keys survive, except for the few that share an eviction watermark with an invalidated key.
                 #expect(try await caches[0].getMany(Array(40..<80)).count > 35)
+            }
+        }
+    }
+
+    /// The cache has no loader, and each value is its own source version.
+    @Test func higherSourceVersionWinsWhenGroupsMerge() async throws {
+        func versioned(_ peer: CachePeer) -> Cache<Int, UInt64> {
+            peer.cache("versioned", key: Int.self, value: UInt64.self, codec: .json.versioned { $0 }, options: .init(nearFor: .zero))
+        }
+        try await withCluster(of: 2) { peers in
+            let caches = peers.map(versioned), addresses = Addresses(), keys = Array(0..<40)
+            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
+            for key in keys { try await caches[0].set(key, 20) }
+            try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
+                try await waitUntilSettled([newcomer])
+                for key in keys { try await versioned(newcomer).set(key, UInt64(key)) }
+
+                addresses.known.withLock { $0 = peers.compactMap(\.address) }
+                try await waitUntilSettled(peers + [newcomer])
+                let expected = Dictionary(uniqueKeysWithValues: keys.map { ($0, UInt64(max($0, 20))) })
+                try await eventually("every key has its highest version") { try await caches[0].getMany(keys) == expected }
             }
         }
     }
@@ -340,4 +353,10 @@ import PeerCacheTestTraits
             if case .absent = answer { Issue.record("An outdated routing table was trusted.") }
         }
     }
+}
+
+/// A discovery whose addresses a test sets while the peer runs.
+private final class Addresses: PeerDiscovery {
+    let known = Lock<[String]>([])
+    func peers() async throws -> [String] { known.withLock(\.self) }
 }

@@ -193,6 +193,21 @@ import PeerCacheTestTraits
         #expect(entry?.stamp == stamp(30) && entry?.isTombstone == false)
     }
 
+    /// The diverged group writes last. Its value wins unless it has a lower source version than the established value, which has version 5.
+    @Test(arguments: [(false, false), (false, true), (true, false), (true, true)], [4, 5, 6] as [UInt64])
+    func higherSourceVersionWinsMerge(setup: (establishedIsLocal: Bool, isReloadable: Bool), divergedVersion: UInt64) throws {
+        for fixture in [source, target] { fixture.store.setVersioned(fixture.cache) }
+        let entry = try mergeGroups(establishedIsLocal: setup.establishedIsLocal, isReloadable: setup.isReloadable) {
+            established, diverged in
+            for (fixture, version, time) in [(established, 5, 5), (diverged, divergedVersion, 20)] {
+                let value = withUnsafeBytes(of: version.bigEndian) { Array($0) }
+                _ = fixture.store.apply(
+                    key.id, key.bytes, value: value, stamp: stamp(time), ttl: nil, kind: .explicit, now: StoreFixture.now)
+            }
+        }
+        #expect(entry?.stamp == stamp(divergedVersion < 5 ? 5 : 20) && entry?.isTombstone == false)
+    }
+
     @Test(arguments: [false, true]) func divergedRemovalCarriesOver(establishedIsLocal: Bool) throws {
         let entry = try mergeGroups(establishedIsLocal: establishedIsLocal) { established, diverged in
             established.apply(key, stamp(5))
