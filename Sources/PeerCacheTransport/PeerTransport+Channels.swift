@@ -19,7 +19,7 @@ extension BindError {
 
 extension PeerTransport {
     func bind() async throws -> any Channel {
-        let first = configuration.bind.port, last = first.addingReportingOverflow(configuration.fallbackPortCount).partialValue
+        let first = configuration.bind.port, last = first + min(configuration.fallbackPortCount, .max - first)
         for port in stride(from: first, to: last, by: 1) {
             do { return try await bind(port: port) } catch let error as BindError where error.isInUse {}
         }

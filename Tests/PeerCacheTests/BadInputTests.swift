@@ -47,6 +47,16 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func fallbackPortsEndAtTheHighestPort() async throws {
+        var configuration = testConfiguration { $0.bind.port = 65535 }
+        configuration.fallbackPortCount = 7
+        try await withRunningPeer(configuration) { first in
+            try #require(first.address == "127.0.0.1:65535")
+            let second = try CachePeer(configuration: configuration)
+            try await expectError(.addressUnavailable) { try await second.run() }
+        }
+    }
+
     @Test func peerWithMismatchedSettingsIsRejectedAndRunsAlone() async throws {
         try await withCluster(of: 2) { peers in
             let address = try #require(peers[0].address)
