@@ -151,7 +151,7 @@ extension CachePeerConfiguration {
     }
 
     /// Formats a size for an error message. Small sizes are never rounded, because they are compared with a minimum of only 2 MiB.
-    private func describeSize(_ bytes: Int) -> String {
+    private func describeSize(_ bytes: some BinaryInteger) -> String {
         if bytes > 0, bytes.isMultiple(of: 1 << 30) { return "\(bytes >> 30) GiB" }
         if bytes > 0, bytes.isMultiple(of: 1 << 20) { return "\(bytes >> 20) MiB" }
         return bytes > 16 << 20 ? "about \(bytes >> 20) MiB" : "\(bytes) bytes"
