@@ -175,8 +175,11 @@ for target in package.targets where target.packageAccess && !target.name.hasPref
     if Context.environment["PEERCACHE_CI"] != nil { target.swiftSettings?.append(.treatAllWarnings(as: .error)) }
 }
 
-// `Tests/run` sets this variable, because the randomised tests run many times faster against optimised code. Assertions stay enabled.
-if Context.environment["PEERCACHE_OPTIMIZE"] == "1" {
+// Debug builds optimise the pure modules, because the cluster tests would otherwise exceed their time limits. Assertions stay enabled.
+// A copy that SwiftPM has fetched as a dependency runs no tests, so it gets no extra flags.
+let folders = Context.packageDirectory.split(separator: "/")
+let isFetchedDependency = folders.dropLast().last == "checkouts" || folders.dropLast(3).suffix(2) == ["registry", "downloads"]
+if !isFetchedDependency, Context.environment["PEERCACHE_OPTIMIZE"] != "0" {
     for target in pureModules + [simulation] {
         target.swiftSettings?.append(.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug)))
     }
