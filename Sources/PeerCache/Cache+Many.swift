@@ -46,7 +46,9 @@ extension Cache {
             case .unresolved: unresolved.append(key)
             }
         }
-        for (key, value) in try await findIndividually(unresolved, until: deadline) { try put(value, for: key, into: &values) }
+        if !unresolved.isEmpty {
+            for (key, value) in try await findIndividually(unresolved, until: deadline) { try put(value, for: key, into: &values) }
+        }
         for key in absent + unresolved { try checkUnambiguous(of: key, in: values) }
         return values
     }
@@ -80,7 +82,6 @@ extension Cache {
 
     @usableFromInline
     func findIndividually(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
-        if keys.isEmpty { return [] }
         do {
             let values = try await Deadline.limit(to: deadline) {
                 try await untyped.loadMany(count: keys.count) { index in try await findWithoutMetrics(keys[index].keyBytes) }

@@ -23,7 +23,7 @@ package struct KeyList: Sendable {
     @usableFromInline
     package var count: Int { endOffsets.count }
 
-    package subscript(_ index: Int) -> Range<Int> { wireRange(index).dropFirst(WireKeys.lengthBytes) }
+    package subscript(_ index: Int) -> Range<Int> { wireRange(index).lowerBound + WireKeys.lengthBytes..<endOffsets[index] }
 
     package func key(_ index: Int) -> HashedKey { HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index]) }
 

@@ -69,9 +69,10 @@ extension PrimaryBackupCache {
             guard sentCount < indices.count else { return nil }
             var batch = Batch(), end = sentCount
             let last = min(indices.count, sentCount + WireLimits.keysMax)
+            batch.keys.reserveCapacity(min(keys.bytes.count * (last - end) / keys.count, PrimaryBackupCache.batchBytesMax))
             keys.bytes.withUnsafeBytes { bytes in
                 while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= PrimaryBackupCache.batchBytesMax {
-                    batch.keys.append(contentsOf: bytes[keys.wireRange(indices[end])])
+                    batch.keys.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[keys.wireRange(indices[end])]))
                     end += 1
                 }
             }
@@ -148,19 +149,19 @@ extension PrimaryBackupCache {
         _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [OwnerRequests], _ results: inout [BatchResult]
     ) -> [Missing] {
         var own: [Int] = []
-        // Maps an owner's index in the placement to its index in `requests`. Used only for lookups.
-        var positions: [Int: Int] = [:]
-        var (lastOwner, position) = (-1, 0)
         let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
+        // Maps an owner's index in the placement to its index in `requests`.
+        var positions = [Int?](repeating: nil, count: placement.members.count)
         for index in 0..<keys.count {
             guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // The individual read will throw for this key.
             guard let owner = placement.ownerIndex(hash: keys.hashes[index]), owner != me else {
                 own.append(index)
                 continue
             }
-            if owner != lastOwner { (lastOwner, position) = (owner, positions[owner] ?? requests.count) }
+            let position = positions[owner] ?? requests.count
             if position == requests.count {
                 requests.append(OwnerRequests(owner: placement.members[owner].id))
+                requests[position].indices.reserveCapacity(2 * keys.count / positions.count)
                 positions[owner] = position
             }
             requests[position].indices.append(index)
