@@ -2,7 +2,7 @@
 ///
 /// A hit needs neither a task nor a copy, because the value goes from the store into the outgoing frame. Work that can take long runs in a
 /// task of ``RemoteCallers``. Requests that the engine does not know go to the plug-ins.
-struct RequestServer: MessageHandler {
+final class RequestServer: MessageHandler {
     let cluster: Cluster
     let caches: CacheRegistry
     let callers: RemoteCallers
@@ -11,6 +11,14 @@ struct RequestServer: MessageHandler {
     let coherence: NearCoherence
     let removals: RemovalServer
     let plugins: Plugins
+
+    init(
+        cluster: Cluster, caches: CacheRegistry, callers: RemoteCallers, replicator: Replicator, replication: ReplicationTracker,
+        coherence: NearCoherence, removals: RemovalServer, plugins: Plugins
+    ) {
+        (self.cluster, self.caches, self.callers, self.replicator) = (cluster, caches, callers, replicator)
+        (self.replication, self.coherence, self.removals, self.plugins) = (replication, coherence, removals, plugins)
+    }
 
     func handle(_ message: IncomingMessage) {
         let reply = message.reply

@@ -94,6 +94,10 @@ package struct RequestFlags: OptionSet, Sendable {
     package let rawValue: UInt32
     package init(rawValue: UInt32) { self.rawValue = rawValue }
 
+    // Other modules would call the unspecialized versions of these methods that `OptionSet` provides.
+    package func contains(_ flags: RequestFlags) -> Bool { rawValue & flags.rawValue == flags.rawValue }
+    package mutating func formUnion(_ flags: RequestFlags) { self = RequestFlags(rawValue: rawValue | flags.rawValue) }
+
     /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
     /// The owner is unresponsive, so the receiving replica should answer the read from its store, without loading.

@@ -48,7 +48,7 @@ package struct DeferredMessage: @unchecked Sendable {
 }
 
 /// Serves the typed requests of other peers. Its methods are called on event loops, like the methods of ``PeerRequestHandler``.
-package protocol MessageHandler: Sendable {
+package protocol MessageHandler: AnyObject, Sendable {
     func handle(_ message: IncomingMessage)
     func cancelled(requestID: UInt64, on connection: PeerConnection)
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
@@ -57,7 +57,7 @@ package protocol MessageHandler: Sendable {
 }
 
 /// Decodes the transport's requests and passes them to a ``MessageHandler``. The handler runs within the caller's trace.
-package struct MessageDecoder: PeerRequestHandler {
+package final class MessageDecoder: PeerRequestHandler {
     private let handler: any MessageHandler
 
     package init(_ handler: any MessageHandler) { self.handler = handler }

@@ -7,11 +7,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
+    /// The handshake states are large. Boxing them keeps the phase cheap to check for every frame.
     enum Phase {
-        case dialing(DialerHandshake)
-        case listening(ListenerHandshake, hasAnswered: Bool)
+        indirect case dialing(DialerHandshake)
+        indirect case listening(ListenerHandshake, hasAnswered: Bool)
         /// Waiting for the hello frame. The sealer is `nil` if there is no secret.
-        case hello(HandshakeResult, FrameSealer?)
+        indirect case hello(HandshakeResult, FrameSealer?)
         case open(PeerConnection)
         case ended
     }

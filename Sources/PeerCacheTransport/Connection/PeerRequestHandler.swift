@@ -2,7 +2,7 @@ package import PeerCacheCore
 package import PeerCacheProtocol
 
 /// Serves the requests that the transport receives. Its methods run on event loops, so they must respond immediately or start a task.
-package protocol PeerRequestHandler: Sendable {
+package protocol PeerRequestHandler: AnyObject, Sendable {
     /// Handles a request. Reply with ``PeerConnection/respond(_:large:)``. A request with ID 0 expects no response. The request's pointers
     /// are valid only during this call.
     func handle(_ request: WireRequest, on connection: PeerConnection)
