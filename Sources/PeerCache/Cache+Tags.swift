@@ -13,7 +13,7 @@ extension Cache {
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
-        do { try await write(key, value, ttl: ttl, tags: try untyped.tagsToWrite(tags)) } catch {
+        do { try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.tagsToWrite(tags)) } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
     }

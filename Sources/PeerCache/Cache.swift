@@ -78,15 +78,19 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   `.indeterminate`, the write may still take effect, so set or remove the key again. The same applies to `CancellationError` if the
     ///   write had already been sent. In a primary-backup cache, a write never takes effect more than one request timeout after it was
     ///   sent, even if the owner is suspended and then resumes.
-    public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
+    @inlinable
+    public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws { try await set(bytes: key.keyBytes, value, ttl: ttl) }
+
+    @usableFromInline
+    func set(bytes: [UInt8], _ value: Value, ttl: Duration?) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
-        do { try await write(key, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do { try await write(bytes, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: untyped) }
     }
 
-    func write(_ key: Key, _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
-        let encoded = try encode(value)
+    @inline(__always)
+    func write(_ bytes: [UInt8], _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
+        let deadline = try await untyped.prepare(bytes), encoded = try encode(value)
         let key = untyped.key(bytes), token = untyped.nearToken(key.hash), ttl = untyped.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await untyped.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable else { return }
@@ -231,6 +235,7 @@ extension Cache {
 
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     /// - Parameter start: The monotonic time at which the read began.
+    @inline(__always)
     func findWithoutMetrics(_ bytes: [UInt8], start: Int64 = ClusterClock.monotonicNanoseconds) async throws -> Value? {
         let callDeadline = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
         guard let found = try await Deadline.limit(to: untyped.loader == nil ? callDeadline : .max, { try await untyped.read(key) }) else {

@@ -1,4 +1,5 @@
 /// The time by which a call must finish, including all of its retries.
+@usableFromInline
 package struct Deadline: Sendable {
     /// The deadline that the operations of a larger call share, for example in a batch write. It is `.max` outside such a call.
     @TaskLocal private static var enclosing = Int64.max
@@ -16,8 +17,14 @@ package struct Deadline: Sendable {
 
     /// Runs `body`, and makes all its operations share one deadline. Each operation gets at least one attempt, even after the deadline.
     /// - Parameter nanoseconds: The deadline as a monotonic time, or `.max` if each operation has its own deadline.
+    @inlinable @inline(__always)
     package static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        nanoseconds != .max && nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
+        nanoseconds == .max ? try await body() : try await shorten(to: nanoseconds, body)
+    }
+
+    @usableFromInline
+    static func shorten<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
+        nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
     }
 
     /// Runs application code without the enclosing deadline. Otherwise, any task that the code starts would inherit the deadline.

@@ -132,7 +132,7 @@ extension UntypedCache {
 
     /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. A `nil` stamp drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
-        key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
+        if usesNear { key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) } }
     }
 
     package func dropNear(_ key: KeyView, below stamp: Stamp) {
@@ -186,5 +186,19 @@ extension UntypedCache {
     func share(_ result: LoadResult, _ key: HashedKey, with other: PeerID) -> UInt64 {
         guard case .value(let loaded) = result, loaded.isStored else { return 0 }
         return share(key, loaded.stamp, with: other)
+    }
+}
+
+extension Content {
+    // This is defined in the engine, so that the compiler can specialize it for the write path.
+    package func withView<Result>(_ body: (ContentView) throws -> Result) rethrows -> Result {
+        switch self {
+        case .value(let value, let ttl, let isFill, let tags):
+            try tags.bytes.withUnsafeBytes { tags in
+                try value.withUnsafeReadableBytes { try body(.value($0, ttl: ttl, isFill ? .fill : .explicit, tags: tags)) }
+            }
+        case .tombstone(let version): try body(.tombstone(version: version))
+        case .absence(let ttl): try body(.absence(ttl: ttl))
+        }
     }
 }

@@ -18,6 +18,8 @@ package final class UntypedCache: Sendable {
     package let nameBytes: [UInt8]
     package let index: CacheIndex
     package let options: any CacheSettings
+    /// These two options are stored here because every request reads them, and `options` needs a dynamic call.
+    package let copies: Int, ackedBy: Int
     package let types: CacheTypes
     package let typeFingerprint: UInt32
     package let secret: HashSecret
@@ -73,6 +75,7 @@ package final class UntypedCache: Sendable {
 
         let options = definition.options
         (name, nameBytes, index, self.options) = (definition.name, Array(definition.name.utf8), definition.index, options)
+        (copies, ackedBy) = (options.copies, options.ackedBy)
         (types, typeFingerprint, secret) = (definition.types, definition.types.fingerprint, definition.secret)
         (loader, failure, votes, metrics) = (definition.loader, definition.failure, definition.votes, definition.metrics)
         (backingStore, observers, hasLaggingSource) = (definition.backingStore, definition.observers, definition.hasLaggingSource)
@@ -170,7 +173,7 @@ extension UntypedCache {
     /// Waits until the peer has started. The wait counts against the call's timeout.
     /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.max` if there was no need to wait.
     ///   Callers that already have a deadline ignore the result.
-    @discardableResult
+    @discardableResult @inline(__always)
     package func prepare() async throws -> Int64 {
         if let failure { throw failure }
         if cluster.lifecycle.isRunning { return .max }

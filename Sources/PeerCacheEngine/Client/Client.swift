@@ -45,12 +45,14 @@ extension UntypedCache {
         return found
     }
 
+    @inline(__always)
     private func outcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: callerCanLoad) }
         return try await sharedOutcome(key, callerCanLoad: callerCanLoad)
     }
 
     /// Reads a key. If the key has to be loaded, all of its readers share one load.
+    @inline(__always)
     func sharedOutcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: self) {
             let fence = invalidationFence(for: key), outcome = try await consistency.read(key, callerCanLoad: callerCanLoad)
@@ -317,7 +319,7 @@ extension PrimaryBackupCache {
         }
         let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
         let owner = unresponsive ?? routing.owner(key.hash)
-        for replica in routing.replicas(key.hash, copies: cache.options.copies) where replica != unresponsive {
+        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive {
             var found: FoundValue?
             if replica == routing.me {
                 // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
@@ -347,6 +349,7 @@ extension PrimaryBackupCache {
     }
 
     /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
+    @inline(__always)
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
             guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
@@ -385,7 +388,7 @@ extension PrimaryBackupCache {
     /// Invalidates the near-cache entry after a remote owner has acknowledged a write, and journals the write if necessary.
     package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
         cache.dropNear(key, below: stamp)
-        if CallerJournal.isNeeded(ackedBy: cache.options.ackedBy, copies: cache.options.copies) {
+        if CallerJournal.isNeeded(ackedBy: cache.ackedBy, copies: cache.copies) {
             cache.writes.journal.record(key, of: cache, stamp, at: owner)
         }
     }

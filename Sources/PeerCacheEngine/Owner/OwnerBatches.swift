@@ -78,7 +78,7 @@ extension KeyOwner {
 
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
     func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
-        guard cache.options.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
+        guard cache.ackedBy == 1, cache.backingStore == nil else { return request.reply.reject(.unsupported) }
         cache.writes.fence.raise(to: fence, cluster.clock)
         // Track the whole batch as one write. The caller journals all keys with the first key's stamp, and drops them from its journal when
         // that stamp is reported as replicated. The stamp must therefore not be reported before the whole batch is written.

@@ -114,7 +114,7 @@ package struct KeyOwner: KeyHolder {
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
     package func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
-        cache.replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.options.copies))
+        cache.replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.copies))
     }
 
     package func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
@@ -159,7 +159,7 @@ package struct KeyOwner: KeyHolder {
     }
 
     /// Records a read. Reads are reported to the replicas, so that they do not evict the key (`Protocol.md, "Isolation of caches"`).
-    func recordRead(_ hash: UInt64) { if cache.options.copies > 1 { cache.replicator.recentReads.record(cache.id(hash)) } }
+    func recordRead(_ hash: UInt64) { if cache.copies > 1 { cache.replicator.recentReads.record(cache.id(hash)) } }
 }
 
 // MARK: Loads

@@ -2,7 +2,7 @@
 extension KeyOwner {
     package func otherReplicas(_ hash: UInt64) -> [PeerID] {
         let routing = cluster.routing
-        return cache.options.copies == 1 ? [] : routing.replicas(hash, copies: cache.options.copies).filter { $0 != routing.me }
+        return cache.copies == 1 ? [] : routing.replicas(hash, copies: cache.copies).filter { $0 != routing.me }
     }
 
     /// Sends a write to the replicas without waiting for acknowledgements.

@@ -16,9 +16,9 @@ extension KeyOwner {
 
     func serve(_ write: Write, to key: HashedKey, usesNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
         let isRemovalOfOlder = write.olderThan != nil
-        let respond = { @Sendable [cache] (stored: Stored) -> Void in
+        @Sendable func respond(_ stored: Stored) {
             switch stored.status {
-            case .notOwner: reply.send(cache.cluster.notOwner)
+            case .notOwner: reply.send(cluster.notOwner)
             case _ where isRemovalOfOlder: reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
             case .ok:
                 reply.send(.written(stored.stamp, nearNumber: usesNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
@@ -26,7 +26,7 @@ extension KeyOwner {
             case let status: reply.reject(status)
             }
         }
-        if cache.options.ackedBy > 1, !isRemovalOfOlder {
+        if cache.ackedBy > 1, !isRemovalOfOlder {
             callers.start(reply) { do { respond(try await self.write(write, to: key)) } catch { reply.send(.timedOut()) } }
             return
         }
@@ -91,7 +91,7 @@ extension KeyOwner {
         let stored = await cache.updateQueue.write(
             key.bytes, updateLock: write.versionedValue?.updateLock, until: deadline?.nanoseconds ?? .max
         ) {
-            if cache.options.ackedBy < cache.options.copies { bufferIndex = cache.writes.replication.beginWrite() }
+            if cache.ackedBy < cache.copies { bufferIndex = cache.writes.replication.beginWrite() }
             return store(write, to: key)
         }
         guard case .replicate(let count, let isRequired) = stored.step else { return stored }
@@ -122,7 +122,7 @@ extension KeyOwner {
 
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
-        if cache.options.copies == 1 { return store(write, to: key) }
+        if cache.copies == 1 { return store(write, to: key) }
         // Begin tracking before the stamp is created. Otherwise, the tracker could report that stamp as replicated too early.
         let bufferIndex = cache.writes.replication.beginWrite(), stored = store(write, to: key)
         if case .replicate = stored.step, !stored.others.isEmpty {
@@ -143,7 +143,7 @@ extension KeyOwner {
         var isBlocked = false
         var decision =
             write.olderThan.map { OwnerWrite(removingOlderThan: $0) }
-            ?? OwnerWrite(ackedBy: cache.options.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
+            ?? OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
         guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return Stored(step: .refuse) }
         let observers = cache.observers.filter { $0.observes(write, in: cache) }
         let (result, stamp) = key.withView { view in
@@ -179,7 +179,7 @@ extension KeyOwner {
     }
 
     package var unacknowledgedError: EngineError {
-        EngineError(.indeterminate, "Fewer than \(cache.options.ackedBy) replicas acknowledged the write in time.")
+        EngineError(.indeterminate, "Fewer than \(cache.ackedBy) replicas acknowledged the write in time.")
     }
 }
 

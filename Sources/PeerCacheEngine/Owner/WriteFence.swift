@@ -19,6 +19,7 @@ final class WriteFence: Sendable {
 
     /// Sends one attempt of a write. If there is no response, later attempts carry this attempt's start time as their fence.
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
+    @inline(__always)
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
         let startStamp = clock.nextReading(above: 0)
         let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))

@@ -20,17 +20,6 @@ package enum Content: Sendable {
         if case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes { value } else { nil }
     }
 
-    package func withView<Result>(_ body: (ContentView) throws -> Result) rethrows -> Result {
-        switch self {
-        case .value(let value, let ttl, let isFill, let tags):
-            try tags.bytes.withUnsafeBytes { tags in
-                try value.withUnsafeReadableBytes { try body(.value($0, ttl: ttl, isFill ? .fill : .explicit, tags: tags)) }
-            }
-        case .tombstone(let version): try body(.tombstone(version: version))
-        case .absence(let ttl): try body(.absence(ttl: ttl))
-        }
-    }
-
     /// Whether storing this content leaves the key without a value.
     package var isRemoval: Bool { if case .value = self { false } else { true } }
 }
@@ -91,24 +80,28 @@ package struct FoundValue: Sendable {
 }
 
 /// An encoded key and its hash, which is computed with the cache's secret. The hash determines which peers store the key.
+@usableFromInline
 package struct HashedKey: Sendable {
-    package let bytes: [UInt8]
-    package let hash: UInt64
+    @usableFromInline package let bytes: [UInt8]
+    @usableFromInline package let hash: UInt64
 
     package init(bytes: [UInt8], hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
 
     package var slot: Slot { Slot(hash: hash) }
 
+    @inlinable
     package func withView<Result>(_ body: (KeyView) throws -> Result) rethrows -> Result {
         try bytes.withUnsafeBytes { try body(KeyView(bytes: $0, hash: hash)) }
     }
 }
 
 /// A `HashedKey` that borrows its bytes, for example from a request's frame.
+@usableFromInline
 package struct KeyView {
     package let bytes: UnsafeRawBufferPointer
     package let hash: UInt64
 
+    @usableFromInline
     package init(bytes: UnsafeRawBufferPointer, hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
 }
 
