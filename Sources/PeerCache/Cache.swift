@@ -190,7 +190,7 @@ extension Cache {
     }
 
     /// Looks up a key in a near cache that holds encoded values, so that each reader decodes its own object.
-    @usableFromInline
+    @inlinable
     @inline(never)
     func decodedNearValue(_ key: Key) -> Value? {
         let bytes: ByteBuffer? = key.withKeyBytes { bytes in

@@ -58,23 +58,22 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// running any other user code in between.
     @usableFromInline
     package func enter(_ key: UnsafeRawBufferPointer) -> Hit? {
-        store._withUnsafeGuaranteedRef { store in
-            // The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that
-            // are close to expiry are therefore checked against the precise clock.
-            let now = ClusterClock.coarseMilliseconds
-            guard let hit = store.enter(hash: HashSecret.hash(key, secretAt: secret), cache: cache, key: key, nowMilliseconds: now) else {
-                return nil
-            }
-            let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
-            if hasRemovedTag || hit.expires <= now &+ 250 && hit.expires <= ClusterClock.monotonicMilliseconds {
-                store.leave(hit.object, readerSlot: hit.readerSlot)
-                return nil
-            }
-            let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
-            // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
-            if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.record(key, clock: hit.clock) } }
-            return Hit(object: hit.object, line: hit.readerSlot)
+        // The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that
+        // are close to expiry are therefore checked against the precise clock.
+        let now = ClusterClock.coarseMilliseconds, hash = HashSecret.hash(key, secretAt: secret)
+        guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key, nowMilliseconds: now) }) else {
+            return nil
         }
+        let hit = Hit(object: entry.object, line: entry.readerSlot)
+        let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
+        if hasRemovedTag || entry.expires <= now &+ 250 && entry.expires <= ClusterClock.monotonicMilliseconds {
+            leave(hit)
+            return nil
+        }
+        let count = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
+        // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
+        if count &* 0x9E37_79B9_7F4A_7C15 <= sampleThreshold { sampler._withUnsafeGuaranteedRef { $0.record(key, clock: entry.clock) } }
+        return hit
     }
 
     @usableFromInline

@@ -1,4 +1,4 @@
-internal import CThreadNumber
+public import CThreadNumber
 
 /// Counters for hot paths. To avoid contention on cache lines, each thread adds to its own copy (a stripe), and a read sums all copies.
 @usableFromInline
@@ -29,7 +29,7 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         @inline(__always)
         @inlinable
         package func add(at index: Int, _ count: UInt64) -> UInt64 {
-            let stripe = threadNumber() & (Self.stripes &- 1)
+            let stripe = Int(truncatingIfNeeded: peercache_thread_number()) & (Self.stripes &- 1)
             return words[stripe &* stride &+ index].wrappingAdd(count, ordering: .relaxed).newValue
         }
 
@@ -55,6 +55,3 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
 
     package func value(_ name: Name) -> UInt64 { storage.value(at: name.rawValue) }
 }
-
-@usableFromInline
-func threadNumber() -> Int { Int(truncatingIfNeeded: peercache_thread_number()) }
