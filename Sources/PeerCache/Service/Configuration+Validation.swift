@@ -150,7 +150,7 @@ extension CachePeerConfiguration {
         }
     }
 
-    /// Formats a size for an error message. Small sizes are never rounded, because they are compared with a minimum of only 2 MiB.
+    /// Formats a size for an error message. Sizes up to 16 MiB are not rounded, because they may be close to the minimum of 2 MiB.
     private func describeSize(_ bytes: some BinaryInteger) -> String {
         if bytes > 0, bytes.isMultiple(of: 1 << 30) { return "\(bytes >> 30) GiB" }
         if bytes > 0, bytes.isMultiple(of: 1 << 20) { return "\(bytes >> 20) MiB" }

@@ -18,7 +18,7 @@ package final class UntypedCache: Sendable {
     package let nameBytes: [UInt8]
     package let index: CacheIndex
     package let options: any CacheSettings
-    /// These two options are stored here because every request reads them, and `options` needs a dynamic call.
+    /// Copied from `options`, because every request reads them and access through the existential is slow.
     package let copies: Int, ackedBy: Int
     package let types: CacheTypes
     package let typeFingerprint: UInt32

@@ -10,7 +10,8 @@ extension ByteStore {
     ///
     /// If both sides of a partition wrote a key, the diverged side's value is dropped. That side may have computed its value after a miss
     /// on a key that did exist. A reloadable cache also drops the established side's value if it is the older of the two, because the
-    /// diverged side may have invalidated that value.
+    /// diverged side may have invalidated that value. In a versioned cache, the higher source version wins instead. If the versions are
+    /// equal, the later write wins.
     /// - Parameters:
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
     ///   - isReloadable: Returns whether a cache's values come from a data source.
