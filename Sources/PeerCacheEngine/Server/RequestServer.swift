@@ -25,7 +25,8 @@ final class RequestServer: MessageHandler {
         func request(isForOwner: Bool) -> CacheRequest? { callers.accept(message, isForOwner: isForOwner) }
         switch message.request {
         case .get, .getMany, .refresh, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet, .releaseUpdateLock:
-            if let request = request(isForOwner: true), !request.deferIfLocked(then: Self.serve) { Self.serve(request) }
+            // Passing `Self.serve` directly would allocate a closure for every request.
+            if let request = request(isForOwner: true), !request.deferIfLocked(then: { RequestServer.serve($0) }) { Self.serve(request) }
         case .getFromReplica, .fetch: if let request = request(isForOwner: false) { Self.serve(request) }
         case .replicate(let stamp): if let request = request(isForOwner: false) { request.cache.owner.applyAsReplica(request, stamp) }
         case .endLease(let lease, let replaced, let outcome): request(isForOwner: false)?.endLease(lease, replacing: replaced, outcome)
