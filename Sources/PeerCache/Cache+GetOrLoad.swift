@@ -74,7 +74,7 @@ extension Cache {
         // A closure that uses `try?` returns nil when its task is cancelled, even if the key exists. Do not share that nil with others.
         _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
         reader?.record(key.hash, in: untyped, value: result.value.map { _ in (result.tags, result.ttl) })
-        if !result.isStored { reader?.distrust() }
+        reader?.limitTTL(to: result.isStored ? result.ttl : .zero)
         reader?.endRead()
         return loaded.value
     }

@@ -69,7 +69,7 @@ struct StrictCache: Consistency, KeyHolder {
         cache.history.record(key.hash, ifMissed: response)
         switch response {
         case .value(let found, _, _): return .found(found)
-        case .absent: return .found(nil)
+        case .absent(_, _, let ttl): return cache.absentOutcome(ttlMilliseconds: ttl)
         case .load(let number, let old, let miss): return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
             cache.history.record(key.hash, .absent, .ownerLost)
@@ -162,7 +162,7 @@ struct StrictCache: Consistency, KeyHolder {
                         newest(key, outcome)
                     } fill: {
                         await fill($0, to: key, stamp, placement: placement)
-                    } ?? .absent
+                    } ?? .absent()
                 }
             }
             // There is no quorum, or the key is being written constantly. Do not store the loaded value, because it may already be stale.

@@ -32,7 +32,7 @@ extension UntypedCache {
                 }
                 guard let result else { return .refused }
                 if result.isStored { source.withLock { $0 = AuditedEntry(bytes: result.value?.bytes, stamp: stamp) } }
-                return .absent
+                return .absent()
             } catch { return .failed(error) }
         }
         _ = try result(of: await fallbackLoads.load(miss))

@@ -25,7 +25,7 @@ package struct ReadHistory: Sendable {
     package func record(_ hash: UInt64, ifMissed response: Response) {
         switch response {
         case .value, .unanswered: break
-        case .absent(_, let miss), .noLoader(let miss), .load(_, _, let miss): record(hash, .absent, miss)
+        case .absent(_, let miss, _), .noLoader(let miss), .load(_, _, let miss): record(hash, .absent, miss)
         default: record(hash, .absent)
         }
     }

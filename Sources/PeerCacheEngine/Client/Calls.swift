@@ -23,7 +23,7 @@ extension UntypedCache {
         let request = message(.fetch(allowsExpired: orExpired, onlyIfSmall: onlyIfSmall), key: key.bytes)
         return switch await cluster.call(replica, request, timeout: timeout) {
         case .value(let found, _, _) where cluster.clock.accepts(found.stamp): .found(found)
-        case .absent(let known, _) where cluster.clock.accepts(known): .absent(known)
+        case .absent(let known, _, _) where cluster.clock.accepts(known): .absent(known)
         case .noLoader, .rejected(.incompatible), .rejected(.valueTooLarge): .refused
         default: .unknown
         }

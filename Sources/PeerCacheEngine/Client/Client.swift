@@ -250,7 +250,7 @@ extension PrimaryBackupCache {
         case .value(var found, let nearNumber, _):
             found.isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
-        case .absent: return .done(.found(nil))
+        case .absent(_, _, let ttl): return .done(cache.absentOutcome(ttlMilliseconds: ttl))
         case .load(let number, let old, let miss):
             return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
         case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))

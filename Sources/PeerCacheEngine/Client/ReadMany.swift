@@ -9,9 +9,9 @@ extension UntypedCache {
         for (index, result) in results.enumerated() {
             switch result {
             case .cacheable(let value): recorder.record(keys.hashes[index], in: self, value.found)
-            case .absent: recorder.record(keys.hashes[index], in: self, nil)
-            // The recorder needs the value's tags and TTL, which only an individual read returns.
-            case .bytes, .unresolved: results[index] = .unresolved
+            case .absent where loader != nil && !mayServeStale: recorder.record(keys.hashes[index], in: self, nil)
+            // The recorder needs the value's tags and TTL, or the TTL of a cached absence, which only an individual read returns.
+            case .bytes, .absent, .unresolved: results[index] = .unresolved
             }
         }
         recorder.endRead()

@@ -40,7 +40,9 @@ package final class InputRecorder: Sendable {
     package func replaceWithUnknownInputs() { state.withLock { $0 = State(tags: [.anyInput]) } }
 
     /// Keeps the value from being stored, because an input may already be stale or is not meant to be cached.
-    package func distrust() { state.withLock { $0.limitTTL(to: .zero) } }
+    package func distrust() { limitTTL(to: .zero) }
+
+    package func limitTTL(to limit: Duration?) { state.withLock { $0.limitTTL(to: limit) } }
 
     fileprivate func beginRead() { state.withLock { $0.unfinishedReads += 1 } }
 
@@ -118,6 +120,12 @@ extension UntypedCache {
         let recorder = activeRecorder
         recorder?.beginRead()
         return recorder
+    }
+
+    /// Returns the outcome of a read that has found no value. A value that is being built from the absence must not outlive it.
+    package func absentOutcome(ttlMilliseconds: UInt64?) -> ReadOutcome {
+        activeRecorder?.limitTTL(to: ttlMilliseconds.map(Duration.init(milliseconds:)))
+        return .found(nil)
     }
 
     /// Calls the cache's loader, and records its inputs.

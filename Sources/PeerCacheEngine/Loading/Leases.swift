@@ -105,7 +105,7 @@ extension UntypedCache {
     package func result(of load: LoadResult) throws -> ReadOutcome? {
         switch load {
         case .value(let loaded): .found(FoundValue(loaded))
-        case .absent: .found(nil)
+        case .absent(let ttl): absentOutcome(ttlMilliseconds: ttl)
         case .lease(let lease): .lease(lease)
         case .tooLarge, .notServing: nil
         case .refused: throw EngineError(.overloaded, "Cache \"\(name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())

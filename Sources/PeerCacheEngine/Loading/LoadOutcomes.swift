@@ -5,7 +5,7 @@ package enum CachedFallback: Sendable {
     /// A stored value. If it has expired, its remaining TTL is zero.
     case value(FoundValue)
     /// A cached absence, which means that the loader recently found no value.
-    case absence
+    case absence(ttlMilliseconds: UInt64)
 }
 
 /// The error that a load fails with if the loaded value has a lower source version than the stored value.
@@ -56,20 +56,21 @@ extension UntypedCache {
             var value = LoadedValue(found)
             value.isStored = found.ttlMilliseconds != 0
             return .value(value)
-        case .absence: return .absent
+        case .absence(let ttl): return .absent(ttlMilliseconds: ttl)
         case nil: return nil
         }
     }
 
     /// Returns the cached absence or the value in the local store, even if the value has expired.
     package func cachedFallback(_ key: HashedKey) -> CachedFallback? {
-        if isKnownAbsent(key) { return .absence }
+        if let ttl = cachedAbsenceTTL(key) { return .absence(ttlMilliseconds: ttl) }
         return storedValue(key, orExpired: true).map { .value($0) }
     }
 
-    func isKnownAbsent(_ key: HashedKey) -> Bool {
-        guard let info = key.withView(storedInfo) else { return false }
-        return info.isAbsence && !cluster.hasExpired(info.expiry)
+    /// Returns the remaining TTL of the key's cached absence in milliseconds, or `nil` if no absence is cached.
+    func cachedAbsenceTTL(_ key: HashedKey) -> UInt64? {
+        guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
+        return cluster.millisecondsLeft(info.expiry)
     }
 
     // MARK: Refreshing

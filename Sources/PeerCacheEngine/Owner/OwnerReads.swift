@@ -89,8 +89,10 @@ package struct KeyOwner: KeyHolder {
     /// Resolves a miss for all waiters. It checks for a cached absence, then tries the local store, the tier, and finally the loader. The
     /// loader's result is stored and replicated.
     package func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
-        if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash), cache.isKnownAbsent(key) {
-            return .absent
+        if cache.mayServeStale || cache.loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash),
+            let ttl = cache.cachedAbsenceTTL(key)
+        {
+            return .absent(ttlMilliseconds: ttl)
         }
         // Check the store again, because an earlier load may have finished since the reader missed. If the key has moved to another owner,
         // carry on with the load. The waiters still get the result, but `fill` does not store it.
@@ -113,7 +115,7 @@ package struct KeyOwner: KeyHolder {
         // The cache has no loader, and no caller that can load the key is still waiting. If the slot has moved, do not report a miss,
         // because the new owner may have a value. Otherwise, check the store once more, in case the key was written meanwhile.
         guard cache.replicator.isServing(key.hash) else { return .notServing }
-        return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent
+        return cache.storedValue(key).map { .value(LoadedValue($0)) } ?? .absent()
     }
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
@@ -283,7 +285,9 @@ extension UntypedCache {
             guard let result = try await load() else { return .refused }
             guard let (bytes, object) = result.value else {
                 if checksResult, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
-                return .absent
+                // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
+                let remaining = cachedAbsenceTTL(key) ?? cluster.millisecondsLeft(of: result.ttl, since: stamp)
+                return .absent(ttlMilliseconds: result.isStored ? remaining : 0)
             }
             // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
             let ttl = ttl(result.ttl, key.hash), remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0

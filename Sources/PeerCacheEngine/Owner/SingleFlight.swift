@@ -2,7 +2,8 @@
 package enum LoadResult: Sendable {
     case value(LoadedValue)
     /// The key has no value, or there is no loader that could fetch one.
-    case absent
+    /// - Parameter ttlMilliseconds: How long the absence is valid, or `nil` if the loader has set no limit.
+    case absent(ttlMilliseconds: UInt64? = nil)
     /// The waiter has been granted the lease, and must load the key with its own loader.
     case lease(LoadLease)
     /// Another caller loaded a value that is too large to share, so the waiter must load the key again.

@@ -104,7 +104,7 @@ extension UntypedCache {
         case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:
             reply.send(.value(FoundValue(loaded).withTags(if: reply.acceptsTags), nearNumber: nearNumber, miss: miss))
         case .value, .tooLarge: reply.reject(.valueTooLarge)
-        case .absent: reply.send(.absent(miss: miss))
+        case .absent(let ttl): reply.send(.absent(miss: miss, ttlMilliseconds: ttl))
         case .lease(let lease): reply.send(.load(lease: lease.number, replacing: lease.old, miss: miss))
         case .notServing: reply.send(cluster.notOwner)
         case .refused:

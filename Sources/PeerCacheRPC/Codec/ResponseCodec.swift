@@ -34,7 +34,7 @@ extension Response {
             case (.notOwner, _): .notOwner(placement: wire.placement)
             case (_, .apply), (_, .store): .applied(wire.status, wire.stamp)
             case (.ok, _): .ok
-            case (.absent, _): .absent(known: wire.stamp, miss: wire.miss)
+            case (.absent, _): .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
             case (.noLoader, _): .noLoader(miss: wire.miss)
             case (.load, _): .load(lease: wire.lease, replacing: wire.ttlMilliseconds == nil ? nil : found, miss: wire.miss)
             case (.superseded, _): .superseded(wire.stamp)
@@ -72,7 +72,7 @@ package struct Reply: Sendable {
             put(found)
             (wire.near, wire.miss) = (number, miss)
         case .values(let bytes, let number): (value, wire.near) = (bytes, number)
-        case .absent(let known, let miss): (wire.stamp, wire.miss) = (known, miss)
+        case .absent(let known, let miss, let ttl): (wire.stamp, wire.miss, wire.ttlMilliseconds) = (known, miss, ttl)
         case .noLoader(let miss): wire.miss = miss
         case .load(let lease, let old, let miss):
             if let old { put(old) }

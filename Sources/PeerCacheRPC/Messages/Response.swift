@@ -9,7 +9,8 @@ package enum Response: Sendable {
     /// The ``WireItems`` of a `getMany`.
     case values(ByteBuffer, nearNumber: UInt64)
     /// The key has no value. `known` is the key's latest known stamp, which comes from a tombstone or the eviction watermark.
-    case absent(known: Stamp = .zero, miss: WireMiss? = nil)
+    /// `ttlMilliseconds` is how long the absence is valid, or `nil` if the loader has set no limit.
+    case absent(known: Stamp = .zero, miss: WireMiss? = nil, ttlMilliseconds: UInt64? = nil)
     /// The key is not stored and the receiver has no loader. This is also the response if the receiver does not know the cache.
     case noLoader(miss: WireMiss? = nil)
     /// The caller has been granted the lease, which is the right to load the key. It must run its loader and then send `endLease`.

@@ -242,6 +242,40 @@ import PeerCacheTestTraits
         }
     }
 
+    enum AbsenceLifetime: CaseIterable { case absentFor, loadedTTL, closureTTL, unstored }
+
+    @Test(arguments: AbsenceLifetime.allCases, [false, true])
+    func derivedValueExpiresWithAnAbsence(kind: AbsenceLifetime, readsMany: Bool) async throws {
+        try await withTestCluster(3) { [rows] cluster in
+            let load = { @Sendable (id: Int) in
+                let value = rows.query(500 + id)
+                return Loaded(value, ttl: kind == .absentFor ? nil : .seconds(60), isStored: kind != .unstored || value != nil)
+            }
+            let options = CacheOptions(ttl: .seconds(3600), absentFor: kind == .absentFor ? .seconds(60) : .zero)
+            let inputs = cluster.peers.map {
+                $0.cache("names", key: Int.self, value: String.self, codec: .utf8, options: options) { id, _ in load(id) }
+            }
+            let names = inputs[0]
+            let titles = cluster.peers[0].cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) { id in
+                if kind == .closureTTL { return try await names.getOrLoad(id) { _ in load(id) } ?? "none" }
+                return try await (readsMany ? names.getMany([id])[id] : names.get(id)) ?? "none"
+            }
+            try await cluster.settle()
+            // Half of the builds find a cached absence, and the others load it.
+            for key in Self.keys where key.isMultiple(of: 2) { try await names.expect(key, nil) }
+            cluster.clock.advance(by: .seconds(40))
+            for key in Self.keys {
+                try await titles.expect(key, "none")
+                #expect(try await titles.getIfPresent(key) == (kind == .unstored ? nil : "none"))
+                rows.set(500 + key, "new")
+            }
+            cluster.clock.advance(by: .seconds(20))
+            for key in Self.keys { try await titles.expect(key, key.isMultiple(of: 2) || kind == .unstored ? "new" : "none") }
+            cluster.clock.advance(by: .seconds(40))
+            for key in Self.keys { try await titles.expect(key, "new") }
+        }
+    }
+
     enum UnknownLifetime: CaseIterable { case derivedAbsence, failedRead, unstoredByLoader, unstoredByClosure }
 
     @Test(arguments: UnknownLifetime.allCases) func valueIsNotStoredIfAnInputHasAnUnknownLifetime(kind: UnknownLifetime) async throws {
