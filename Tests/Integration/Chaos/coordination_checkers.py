@@ -18,10 +18,13 @@ MAX_SINGLETON_GAP = 60
 
 def check_rate_limits(history: History) -> Iterator[Violation]:
     """Owners allow exactly the limit, also across deploys. A crash, pause or partition can lose a key's count once."""
+    undisturbed: Counter[int | None] = Counter()
     for calls in history.calls_by_key("limit").values():
         answered = acknowledged(calls, "take")
         first, last = min(call.start for call in calls), max(call.end for call in calls)
         is_disturbed = any(fault.allows_stale_reads and fault.start <= last and first <= fault.end for fault in history.faults)
+        if not is_disturbed:
+            undisturbed.update(call.value for call in answered)
         allowed = [call for call in answered if call.value == ALLOWED]
         if len(allowed) > (2 * LIMIT if is_disturbed else LIMIT):
             yield Violation("rate limit exceeded", [*allowed])
@@ -35,6 +38,9 @@ def check_rate_limits(history: History) -> Iterator[Violation]:
         for denial in answered:
             if denial.value == DENIED and sum(call.start < denial.end for call in counted) < required:
                 yield Violation("request denied below the limit", [denial])
+    # A busy machine or a starting member explains a few local answers, but not a limiter that does not use its owners.
+    if undisturbed[ALLOWED_LOCALLY] > undisturbed[ALLOWED] / 2:
+        yield Violation("rate limit counted locally", [f"{undisturbed[ALLOWED_LOCALLY]} local grants, {undisturbed[ALLOWED]} by owners"])
 
 
 def check_claims(history: History) -> Iterator[Violation]:

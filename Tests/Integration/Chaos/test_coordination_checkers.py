@@ -49,6 +49,10 @@ class RateLimitTests(CoordinationTestCase):
         self.expect(["rate limit exceeded"], KILL, *self.takes(2 * LIMIT + 1))
         self.expect(["rate limit exceeded"], KILL, *self.takes(LIMIT + 1, start=30))
 
+    def test_requires_owners_to_count_during_a_deploy(self) -> None:
+        self.expect([], DEPLOY, *self.takes(LIMIT), *self.takes(1, ALLOWED_LOCALLY))
+        self.expect(["rate limit counted locally"], DEPLOY, *self.takes(LIMIT, ALLOWED_LOCALLY))
+
     def test_local_counts_are_limited(self) -> None:
         self.expect([], PAUSE, *self.takes(2 * LIMIT, ALLOWED_LOCALLY))
         self.expect(["rate limit exceeded locally"], PAUSE, *self.takes(2 * LIMIT + 1, ALLOWED_LOCALLY))
