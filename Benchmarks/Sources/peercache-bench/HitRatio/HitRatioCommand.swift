@@ -28,6 +28,7 @@ struct HitRatioCommand: ParsableCommand {
     }
 
     func run() throws {
+        Machine.write(asJSON: json)
         var measurements = Measurements()
         var sums = [String: [Double]](), best = 0.0, cells = 0.0
         for (name, row) in HitRatioReference.rows where name.hasPrefix(only) {

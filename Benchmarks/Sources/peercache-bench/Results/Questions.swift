@@ -33,7 +33,9 @@ extension Question {
         method: """
             Four instances of a Hummingbird shop serve product pages, lists and carts to 32 users, and 5 % of the requests write. The \
             same application runs on PeerCache and on one Redis server, which it reaches through the Redis client of PeerCache's tier. \
-            CPU time includes the Redis server. The deploy replaces all instances at full load.
+            That variant keeps nothing in the process, so it decodes every value that it reads. CPU time includes the Redis server, and \
+            the load generator shares the machine. The deploy replaces all instances at full load. The last row comes from requests \
+            that read 100 products each, and includes their HTTP handling.
             """,
         chart: "service",
         rows: [("Full load", "full"), ("Rolling deploy", "deploy"), ("At 1,000 requests per second", "paced")].flatMap {
@@ -53,7 +55,7 @@ extension Question {
 
     private static let local = Question(
         title: "What does a read in the same process cost?",
-        method: "One thread reads 100-byte values with a Zipf distribution. Reading a class instance also changes its reference count.",
+        method: "One thread reads 100-byte values with a Zipf distribution. By default, each read of a class instance decodes a new object.",
         chart: "near",
         rows: [
             Row("Near hit, 10,000 structs", "near.peek.plain.10000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
@@ -66,8 +68,8 @@ extension Question {
         title: "What does a read from another process cost?",
         method: """
             Either 2 or 8 other peers own the keys, and the values have 100 bytes. Concurrent calls to the same peer share system calls, \
-            so a small cluster is faster than a large one. Each other system is a single server. `floor` is two C programs that only \
-            exchange bytes.
+            so a small cluster is faster than a large one. Except for Redis Cluster, each other system is a single server. `floor` is two \
+            C programs that only exchange bytes.
             """,
         chart: "remote",
         rows: [("2", "rpc"), ("8", "rpc8")].flatMap { peers, comparison in
@@ -117,7 +119,10 @@ extension Question {
 
     private static let footprint = Question(
         title: "How much memory does a full peer take?",
-        method: "The peer has `memory = .megabytes(256)`, and both its store and its near cache are full.",
+        method: """
+            The peer has `memory = .megabytes(256)`, and both its store and its near cache are full. The limit is the manual's rule for \
+            containers, without the share for connection buffers.
+            """,
         rows: [
             ("Structs of 1.2 kB", "product"), ("Integers", "number"), ("Arrays of small integers", "numbers"), ("Compressed text", "text"),
         ]
@@ -151,7 +156,10 @@ extension Question {
 
     private static let changes = Question(
         title: "What happens when instances come and go?",
-        method: "Five processes store two copies of 100,000 keys, while a sixth reads 5,000 keys per second without a near cache.",
+        method: """
+            Five processes store two copies of 100,000 keys, while a sixth reads 5,000 keys per second without a near cache. In the last \
+            scenario, a process is killed and replaced every two seconds.
+            """,
         rows: [("Rolling deploy", "rolling"), ("`kill -9` of one", "kill"), ("`kill -9` of all, one after another", "hasty")].flatMap {
             [
                 Row("\($0): values reloaded", "deploy.\($1).loads"), Row("\($0): failed", "deploy.\($1).failed"),
@@ -168,7 +176,7 @@ extension Question {
         ])
 
     private static let size = Question(
-        title: "What does a larger cluster cost?", method: "The peers run in one process.",
+        title: "What does a larger cluster cost?", method: "Each idle peer is a process of its own.",
         rows: [
             Row("CPU of an idle peer, among 16", "size.16.idle.cpu"), Row("Traffic of an idle peer, among 16", "size.16.idle.sent"),
             Row("Computing the placement for 128 peers", "size.placement.128"),

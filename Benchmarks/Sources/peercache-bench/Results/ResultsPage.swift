@@ -41,9 +41,10 @@ struct ResultsPage {
         let introduction = """
             # Results
 
-            `Benchmarks/run` generates this page. Each result is the median of several rounds, and the ratio is PeerCache's result divided \
-            by the other system's, followed by its range over the rounds. [README.md](README.md) describes the method, and \
-            [results.json](results.json) has all measurements and the commands that produced them.
+            `Benchmarks/run` generates this page. Most results are medians of several rounds. In each round, PeerCache's result is \
+            divided by the other system's. The last column shows the median and the range of those ratios, so it can differ from the \
+            ratio of the two medians. [README.md](README.md) describes the method, and [results.json](results.json) has all \
+            measurements and the commands that produced them.
 
 
             """
