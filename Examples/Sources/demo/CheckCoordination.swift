@@ -39,7 +39,7 @@ struct CheckCoordination: Check {
         return CheckOutcome(
             passed: takeover <= Self.takeoverLimit && newToken > oldToken && allowed == limit && allowed + denied == logins.count
                 && granted == Self.days.count && granted + refused == reports.count && warned == survivors.count,
-            detail: "\(victim.name) (\(status.summary)): the job moved to \(successor.name) after \(decimal(takeover.milliseconds, 0)) ms "
+            detail: "\(victim.name) (\(status.summary)): the job moved to \(successor.name) within \(decimal(takeover.milliseconds, 0)) ms "
                 + "with a \(newToken > oldToken ? "higher" : "stale") token, \(allowed) of \(logins.count) logins were allowed "
                 + "(the limit is \(limit)), \(granted) of \(reports.count) claims for \(Self.days.count) reports were granted, "
                 + "announcements arrived before and after the kill, and \(warned) of \(survivors.count) subscribers were told of a possible loss",

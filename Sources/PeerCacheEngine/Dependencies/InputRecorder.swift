@@ -76,7 +76,7 @@ package final class InputRecorder: Sendable {
     /// - Parameter old: The previous value, if the loader has received it.
     package func apply(to result: inout ErasedLoader.Result, of key: HashedKey, in cache: UntypedCache, old: FoundValue?) {
         var inputs = state.withLock(\.self)
-        // The loader may have reused any part of the old value. The tags do not pile up, because removing one also removes the old value.
+        // The loader may have reused any part of the old value. If refreshes add up to too many tags, `.anyInput` replaces them.
         if let old, result.value != nil { inputs.insert(old.tags.tags) }
         if inputs.unfinishedReads > 0 { (inputs.tags, inputs.ttl) = ([.anyInput], .zero) }
         if inputs.tags.isEmpty { return }
