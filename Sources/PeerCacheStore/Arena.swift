@@ -68,6 +68,8 @@ struct Arena: ~Copyable {
     private let freeInUnit: UnsafeMutablePointer<UInt8>
     private let unitPages: Int
     private let readable = Atomic<Int>(0)
+    /// Whether the pool has a free page. It can be read without the pool's lock.
+    private let hasFreePage = Atomic(false)
     private let pool = Lock(Pool())
     private let pagesMax: Int
     private let extentPages: Int
@@ -124,7 +126,9 @@ struct Arena: ~Copyable {
 
     /// Allocates a page for a shard. Returns 0 if the limit has been reached or the system is out of memory.
     func allocatePage(_ budget: borrowing ByteBudget) -> UInt32 {
-        let page = pool.withLock { pool in
+        // Nearly every write to a full store fails here before it evicts, so do not make all shards contend for the pool's lock.
+        guard hasFreePage.load(ordering: .relaxed) || budget.usedBytes + Self.pageCharge <= budget.limit else { return 0 }
+        let page = withPool { pool in
             if budget.isExceeded { return UInt32(0) }
             guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
@@ -137,7 +141,7 @@ struct Arena: ~Copyable {
 
     /// Returns a page to the pool. The caller must already have unlinked everything in the page.
     func free(_ page: UInt32) {
-        pool.withLock { pool in
+        withPool { pool in
             pool.freeCount += 1
             guard unitPages > 1 else { return records.link(page, to: &pool.freeUnits) }
             let unit = (Int(page) - 1) / unitPages, first = UInt32(unit * unitPages + 1)
@@ -145,6 +149,14 @@ struct Arena: ~Copyable {
             guard freeInUnit[unit] == unitPages else { return records.link(page, to: &pool.freePages) }
             for other in first..<first + UInt32(unitPages) where other != page { records.unlink(other, from: &pool.freePages) }
             records.link(first, to: &pool.freeUnits)
+        }
+    }
+
+    /// Changes the pool under its lock, and keeps ``hasFreePage`` up to date.
+    private func withPool<Result>(_ body: (inout Pool) -> Result) -> Result {
+        pool.withLock { pool in
+            defer { hasFreePage.store(pool.freeCount > 0, ordering: .relaxed) }
+            return body(&pool)
         }
     }
 
@@ -204,7 +216,7 @@ struct Arena: ~Copyable {
     /// - Parameter bytes: Pass 0 to bring the total back within the limit.
     /// - Returns: The number of pages returned to the system.
     func trim(_ budget: borrowing ByteBudget, for bytes: Int = 0) -> Int {
-        pool.withLock { pool in
+        withPool { pool in
             var trimmed = 0
             while pool.freeUnits != 0, budget.usedBytes + bytes > budget.limit {
                 let page = pool.freeUnits

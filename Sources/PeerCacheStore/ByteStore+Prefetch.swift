@@ -21,7 +21,7 @@ extension StoreReader {
 
     /// Prefetches the key's index line and returns its offset, or 0 if there is none.
     @inline(__always)
-    fileprivate func prefetchLine(_ hash: UInt64) -> Int {
+    func prefetchLine(_ hash: UInt64) -> Int {
         let hash = UInt32(truncatingIfNeeded: hash &>> 32)
         guard let block = block(hash, arena.pointee.readableEnd) else { return 0 }
         let offset = block.offset + ShardIndex.line(hash, block.lines) &* IndexLine.bytes

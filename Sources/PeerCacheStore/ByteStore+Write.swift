@@ -90,6 +90,7 @@ extension ByteStore {
     /// Writes with `stamp`, or with the stamp that `makeStamp` returns if `stamp` is `nil`.
     func write(_ request: WriteRequest, stamp: Stamp? = nil, makeStamp: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
         guard let cacheState = shared.caches.pointee.state(request.id.cache.value) else { return (.notReplica, .zero) }
+        _ = reader.prefetchLine(request.id.hash)  // Overlap this cache miss with that of the lock.
         let ownShard = shard(of: request.id)
         var request = request
         request.staleWindow = cacheState.pointee.staleWindow.load(ordering: .relaxed)

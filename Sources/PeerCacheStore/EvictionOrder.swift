@@ -135,9 +135,13 @@ struct EvictionOrder: ~Copyable {
     /// too young, where `n` is the shard's entry count.
     @inline(__always)
     mutating func oldestUse(_ entries: EntryMemory) -> UInt32? {
-        let oldest = setCaches.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest
+        let oldest = oldest(entries)
         return oldest == 0 ? nil : eraStartTimes[Int(entries.era(oldest))]
     }
+
+    /// Returns the value that is likely to be evicted next, or 0 if there is none.
+    @inline(__always)
+    mutating func oldest(_ entries: EntryMemory) -> UInt32 { setCaches.isEmpty ? sets.pointee.oldest : sets[oldestSet(entries)].oldest }
 
     // MARK: Quotas
 

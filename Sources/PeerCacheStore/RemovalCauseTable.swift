@@ -1,3 +1,4 @@
+internal import CXXHash
 internal import PeerCacheCore
 
 /// The reason why a key's value was removed from the store.
@@ -39,6 +40,9 @@ struct RemovalCauseTable: ~Copyable {
         if cursor == 0 { RelaxedAtomics.store32(line + Self.lapStartOffset, now.value) }
         RelaxedAtomics.store32(line + Self.newestOffset, now.value)
     }
+
+    @inline(__always)
+    func prefetch(_ hash: UInt32) { if table.lines > 0 { peercache_prefetch(table.line(hash)) } }
 
     /// Returns the latest recorded cause for a hash, if any. The time is estimated from the record's position. This reads one cache line.
     func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {

@@ -1,3 +1,6 @@
+internal import CXXHash
+internal import PeerCacheCore
+
 extension Shard {
     // MARK: Room for a write
 
@@ -56,8 +59,24 @@ extension Shard {
             return mayWait ? .step(.blocked(donor: shared.ages.pointee.next())) : .none
         }
         drop(victim, .evicted)
+        prefetchNextVictim()
         evicted += 1
         return .progress
+    }
+
+    /// Prefetches what the next eviction will touch. The oldest value has not been used for a long time, so none of that is in the CPU's
+    /// cache. Its header is the exception, because the last eviction has just unlinked its neighbour.
+    private mutating func prefetchNextVictim() {
+        let handle = order.oldest(entries)
+        guard handle != 0 else { return }
+        let entry = entries[handle], chunk = slab.address(entry.chunk), neighbour = entries[entry.newer].address
+        peercache_prefetch(chunk)
+        peercache_prefetch(chunk + 64)
+        peercache_prefetch(neighbour)
+        peercache_prefetch(neighbour + EntryRef.bytes - 1)
+        index.prefetch(entry.hash)
+        slots.prefetchWatermark(BucketIndex(hash: UInt64(entry.hash) << 32))
+        order.removalCauses.prefetch(entry.hash)
     }
 
     /// Returns the next entry to evict other than `spared`, or `nil`. Values are evicted before tombstones, unless the tombstones exceed

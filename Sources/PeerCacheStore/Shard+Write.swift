@@ -30,6 +30,7 @@ extension Shard {
         makeStamp: (Stamp) -> Stamp?
     ) -> WriteStep {
         guard slots.isStored(request.id.slot.index) else { return .done(.notReplica, .zero) }
+        slots.prefetchWatermark(request.id.bucket)  // A new key needs the watermark. Load it while the index is searched.
         now = request.now
         if wheel.isBehind(request.now) { _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: 64) }
         var found = findUncleared(request)

@@ -28,6 +28,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     var clearingHash: UInt64 = 0
     /// The time of the last write or expiry pass.
     var now = Tick(0)
+    /// An atomic cannot be moved, so this makes the compiler pass the shard by address. Otherwise, it copies all 600 bytes for every call
+    /// of a non-mutating method.
+    private let addressOnly = Atomic(false)
 
     // MARK: Looking up
 

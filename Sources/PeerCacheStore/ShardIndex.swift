@@ -1,3 +1,4 @@
+internal import CXXHash
 internal import Synchronization
 
 /// The hash index of a shard. Each range of hashes has a root, which points to a *block* of 2 to 16 cache lines. A line holds twelve
@@ -114,6 +115,13 @@ struct ShardIndex {
             number = number &+ 1 == lines ? 0 : number &+ 1
         }
         return 0
+    }
+
+    /// Prefetches the first line that a lookup of this hash examines.
+    @inline(__always)
+    func prefetch(_ hash: UInt32) {
+        let block = block(hash)
+        if !block.isEmpty { peercache_prefetch(line(block, Self.line(hash, block.lines)).address) }
     }
 
     /// Whether ``insert(_:_:)`` will succeed.

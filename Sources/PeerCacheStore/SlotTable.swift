@@ -1,3 +1,4 @@
+internal import CXXHash
 internal import PeerCacheCore
 
 /// Tracks which of a shard's slots the store holds, and each bucket's *eviction watermark*. The watermark is the highest stamp dropped from
@@ -71,6 +72,13 @@ struct SlotTable: ~Copyable {
     func watermark(_ bucket: BucketIndex) -> Stamp {
         guard let position = watermarkPosition(bucket) else { return .zero }
         return Stamp(clock: clocks[position], origin: origins[position])
+    }
+
+    @inline(__always)
+    func prefetchWatermark(_ bucket: BucketIndex) {
+        guard let position = watermarkPosition(bucket) else { return }
+        peercache_prefetch(clocks + position)
+        peercache_prefetch(origins + position)
     }
 
     func hasNoWatermark(_ slot: Int) -> Bool {
