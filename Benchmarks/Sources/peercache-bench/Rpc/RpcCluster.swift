@@ -22,15 +22,19 @@ final class RpcCluster {
 
     /// - Parameters:
     ///   - others: The number of child processes that share the keys.
+    ///   - group: The event loops of this process's peer. The default is a new group with `loops` threads.
     ///   - weight: This process's share of the keys, relative to a child's.
-    init(others: Int = 1, loops: Int, isSecured: Bool = true, kind: RpcKind = .fast, memoryMegabytes: Int = 256, weight: Int = 1) throws {
+    init(
+        others: Int = 1, loops: Int, group: MultiThreadedEventLoopGroup? = nil, isSecured: Bool = true, kind: RpcKind = .fast,
+        memoryMegabytes: Int = 256, weight: Int = 1
+    ) throws {
         var settings = BenchPeer.Settings.rpc(kind)
         settings.secret = isSecured ? BenchPeer.randomSecret() : nil
         settings.memoryMegabytes = memoryMegabytes
         settings.weight = weight
         memberCount = others + (weight > 0 ? 1 : 0)
         children = try Self.children(others, loops: loops, kind, &settings)
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
+        let group = group ?? MultiThreadedEventLoopGroup(numberOfThreads: loops)
         own = try BenchPeer(settings, on: group)
         peer = own.peer
         cache = own.cache

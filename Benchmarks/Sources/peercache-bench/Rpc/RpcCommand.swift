@@ -1,5 +1,6 @@
 import ArgumentParser
 import NIOCore
+import NIOPosix
 
 /// Measures gets, sets and removals of keys that another peer owns, compared with other systems.
 struct RpcCommand: AsyncParsableCommand {
@@ -35,6 +36,7 @@ struct RpcCommand: AsyncParsableCommand {
     @Option(help: "Operations, separated by commas.") var operations = "get,set,remove"
     @Option(help: "Where callers run: global, eventLoop, or both separated by a comma.") var executor = "global,eventLoop"
     @Option(help: "Event loops per process.") var loops = 1
+    @Flag(help: "Install NIO's event loops as the global executor of the calling process.") var nioExecutor = false
     @Option(help: "Security mode between the processes.") var security = Security.sharedSecret
     @Option(help: "Cores to pin all processes to, in the format of taskset -c.") var pin: String?
     @Option(help: "Systems to compare with: any of floor,redis,valkey,memcached,groupcache, or none.")
@@ -82,7 +84,8 @@ struct RpcCommand: AsyncParsableCommand {
         Machine.write(peers: systems.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
 
         let cluster = try RpcCluster(
-            others: strict ? max(2, others) : others, loops: loops, isSecured: security == .sharedSecret, kind: strict ? .strict : .fast)
+            others: strict ? max(2, others) : others, loops: loops, group: nioExecutor ? installNIOExecutor() : nil,
+            isSecured: security == .sharedSecret, kind: strict ? .strict : .fast)
         var measurements = Measurements()
         do {
             let value = ByteBuffer(repeating: 0x78, count: valueBytes)
@@ -101,6 +104,14 @@ struct RpcCommand: AsyncParsableCommand {
         }
         await cluster.stop()
         Report.write(measurements, asJSON: json)
+    }
+
+    private func installNIOExecutor() throws -> MultiThreadedEventLoopGroup {
+        NIOSingletons.groupLoopCountSuggestion = loops
+        guard NIOSingletons.unsafeTryInstallSingletonPosixEventLoopGroupAsConcurrencyGlobalExecutor() else {
+            throw ValidationError("--nio-executor: NIO does not support its executor hook with this version of Swift")
+        }
+        return .singleton
     }
 
     /// Runs one round of each operation against every system.
