@@ -8,7 +8,8 @@ extension CacheOptions {
         /// No audits.
         public static let off = Audit(schedule: nil)
 
-        /// Makes each peer run the loader again for a sample of the recently read keys that it owns, one key at a time.
+        /// Makes each peer run the loader again for a sample of the recently read keys that it owns, one key at a time. If other
+        /// caches depend on the cache, the sample also includes keys that were not read.
         ///
         /// - Parameters:
         ///   - interval: The time between two samples, 100 ms...1 day.

@@ -33,6 +33,8 @@ package final class Auditor: Sendable {
         var isRunning = false
         /// The cell of `recentReads` at which the next sample begins.
         var cursor = 0
+        /// The upper half of the hash at which the sweep over an input cache continues.
+        var sweepCursor: UInt32 = 0
         var suspects: [Suspect] = []
         /// The summaries of the last hour's ten-minute periods, oldest first.
         var periods: [(number: UInt64, summary: Summary)] = []
@@ -71,31 +73,35 @@ package final class Auditor: Sendable {
     /// Starts the checks that are due, unless earlier checks are still running. Called every 100 ms.
     func tick(_ cache: UntypedCache) {
         let now = cache.cluster.milliseconds
-        let work = state.withLock { state -> (suspects: [Suspect], hashes: [UInt32])? in
+        let work = state.withLock { state -> (suspects: [Suspect], hashes: [UInt32], sweepCount: Int)? in
             guard !state.isRunning else { return nil }
             let suspects = Array(state.suspects.prefix { $0.dueAt <= now })
             state.suspects.removeFirst(suspects.count)
             // Subtract with overflow, so that a round also starts if the clock has moved backwards.
             let isRoundDue = now &- state.lastRoundAt >= UInt64(schedule.interval.millisecondsRoundedUp)
             if isRoundDue { state.lastRoundAt = now }
-            let hashes = isRoundDue ? takeSample(from: &state.cursor) : []
-            state.isRunning = !suspects.isEmpty || !hashes.isEmpty
-            return state.isRunning ? (suspects, hashes) : nil
+            // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
+            let sweeps = isRoundDue && cache.dependencyNode.hasDependents
+            let hashes = isRoundDue ? takeSample(of: sweeps ? (schedule.keys + 1) / 2 : schedule.keys, from: &state.cursor) : []
+            state.isRunning = !suspects.isEmpty || !hashes.isEmpty || sweeps
+            return state.isRunning ? (suspects, hashes, sweeps ? schedule.keys - hashes.count : 0) : nil
         }
-        guard let (suspects, hashes) = work else { return }
+        guard let (suspects, hashes, sweepCount) = work else { return }
         let task = cache.cluster.tasks.start {
             for suspect in suspects { await self.confirm(suspect, in: cache) }
             for hash in hashes {
                 for key in cache.store.cachedKeys(of: cache.index, hashes: hash...hash) { await self.check(cache.key(key), in: cache) }
             }
-            self.state.withLock { $0.isRunning = false }
+            var cursor = self.state.withLock(\.sweepCursor)
+            for key in cache.ownedKeys(upTo: sweepCount, from: &cursor) { await self.check(key, in: cache) }
+            self.state.withLock { ($0.sweepCursor, $0.isRunning) = (cursor, false) }
         }
         if task == nil { state.withLock { $0.isRunning = false } }
     }
 
-    private func takeSample(from cursor: inout Int) -> [UInt32] {
+    private func takeSample(of count: Int, from cursor: inout Int) -> [UInt32] {
         var hashes: [UInt32] = [], seen: Set<UInt32> = []
-        for _ in 0..<Self.keysMax where hashes.count < schedule.keys {
+        for _ in 0..<Self.keysMax where hashes.count < count {
             let word = recentReads.base[cursor].exchange(0, ordering: .relaxed), hash = UInt32(truncatingIfNeeded: word)
             if word != 0, seen.insert(hash).inserted { hashes.append(hash) }
             cursor = (cursor + 1) % Self.keysMax

@@ -18,6 +18,18 @@ extension UntypedCache {
         return AuditedEntry(bytes: nil, stamp: info.stamp)
     }
 
+    /// Returns the next stored keys that this peer owns, in the order of their hashes, and advances `cursor` past them. The cursor wraps
+    /// around. A call visits about 65,536 of the store's entries at most, so it may return fewer keys even if there are more.
+    func ownedKeys(upTo count: Int, from cursor: inout UInt32) -> [HashedKey] {
+        guard count > 0 else { return [] }
+        let share = min(1, Double(count * copies) / Double(store.usage(of: index).entries + 1), 65_536 / Double(store.memory.entries + 1))
+        let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max))), routing = cluster.routing
+        let owned = store.cachedKeys(of: index, hashes: cursor...last).map(key).filter { routing.isOwned($0.hash) }
+        let keys = Array(owned.sorted { $0.hash < $1.hash }.prefix(count))
+        cursor = (owned.count > count ? UInt32(keys[count - 1].hash >> 32) : last) &+ 1
+        return keys
+    }
+
     /// Runs the loader without storing or sharing its result. The call is subject to `loadTimeout` and `limits.loadsMax`, but does not
     /// count as a load in the metrics.
     /// - Returns: `nil` if the cache has no loader, or if the loader's result is not meant to be cached.

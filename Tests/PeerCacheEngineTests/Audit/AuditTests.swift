@@ -64,6 +64,25 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func inputsAreAuditedWhileOnlyTheirDerivedValuesAreRead() async throws {
+        try await withTestCluster(3, prepare: { _ = cache($0) }) { cluster in
+            let products = cache(cluster.peers[0])
+            let pages = cluster.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) {
+                try await products.get($0)
+            }
+            try await cluster.settle()
+            for key in 0..<100 { try await pages.expect(key, "old") }
+            // After this pause, the audit has used up the reads that built the pages.
+            try await ClusterClock.sleep(for: .seconds(5))
+            for key in 0..<100 { rows.set(key, "new") }
+            try await eventually("every product is reported") {
+                try await ClusterClock.sleep(for: .milliseconds(100))
+                return totals(cluster.peers).stale == 100
+            }
+            for key in 0..<100 { try await pages.expect(key, "new") }
+        }
+    }
+
     @Test func secretKeysAreHiddenAndStaleAbsencesAreFound() async throws {
         let log = RecordedLog(), peer = try CachePeer.alone { $0.logger = log.logger }
         let products = cache(peer, .init(absentFor: .seconds(600), keysAreSecret: true, audit: Self.audit))
