@@ -68,7 +68,7 @@ extension ForeignReason {
     var advice: String {
         switch self {
         case .cluster: "it belongs to another cluster; compare `cluster` on both peers"
-        case .secret: "it has a different shared secret; compare `security` on both peers"
+        case .secret: "it has a different shared secret; compare `security` (PEERCACHE_SECRET) on both peers"
         case .version:
             "there is no common protocol version; check that the address is a peer port (not Redis), then compare the PeerCache versions"
         case .encryption: "only one of the two peers uses TLS; all peers need the same kind of `security`"

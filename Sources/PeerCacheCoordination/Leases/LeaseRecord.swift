@@ -20,12 +20,24 @@ extension CachePeer {
 
     /// Returns a cache whose acknowledged writes survive one crash. It bypasses the tier, because the tier could return an old record.
     func leaseCache(_ name: String) -> Cache<String, LeaseRecord> {
-        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero, tier: false, acrossRegions: .nothing, throwsIfUnreachable: true)
+        // Secret keys are left out of the admin page's most-read keys, which the polling of leases would otherwise dominate.
+        let options = CacheOptions(
+            copies: 3, ackedBy: 2, nearFor: .zero, tier: false, acrossRegions: .nothing, keysAreSecret: true, throwsIfUnreachable: true)
         return cache(name, key: String.self, value: LeaseRecord.self, options: options)
     }
 }
 
 extension Cluster {
+    /// Throws if this peer is alone only because it could not find or join its cluster. Other instances probably hold the leases then.
+    func checkMayAcquireLeases() async throws {
+        try await lifecycle.waitUntilStarted()
+        switch lifecycle.transport?.bootstrapStatus {
+        case nil, .searching, .unlisted, .foreign(_, .cluster): break
+        case .undiscovered, .foreign:
+            throw EngineError(.peerUnreachable, "This peer could not find or join its cluster. See its readiness and its log.")
+        }
+    }
+
     /// Returns a token for a new holder. It is based on the cluster's clock, so tokens keep increasing even if the previous record is lost.
     func fencingToken(above previous: LeaseRecord?) -> Int64 {
         max(Int64(clamping: clock.nextReading(above: 0)), min(previous?.token ?? 0, .max - 1) + 1)

@@ -58,6 +58,7 @@ public struct Singleton: Service, Sendable {
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
         var mayHaveWritten = false
         do {
+            try await cluster.checkMayAcquireLeases()
             // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
             // begin before the cluster has replaced that owner.
             guard watcher.mayAcquire(try await records.get(name), in: cluster) else { return nil }

@@ -25,6 +25,23 @@ import Testing
         try await expectError(.keyTooLong) { _ = try await peer.claim(String(repeating: "x", count: 1025), for: .hours(1)) }
     }
 
+    @Test func peerThatTheClusterHasRejectedNeitherClaimsNorRunsSingletons() async throws {
+        try await withRunningPeer(testConfiguration()) { member in
+            #expect(try await member.claim("report", for: .hours(1)))
+            let address = try #require(member.address)
+            let configuration = testConfiguration(seeds: [address]) { $0.security = .sharedSecret("not the secret of the others") }
+            try await withRunningPeer(configuration) { rejected in
+                try await expectError(.peerUnreachable) { _ = try await rejected.claim("report", for: .hours(1)) }
+                let singleton = rejected.singleton("cleanup") { Issue.record("The rejected peer has started the work.") }
+                await withThrowingTaskGroup(of: Void.self) { group in
+                    group.addTask { try await singleton.run() }
+                    try? await ClusterClock.sleep(for: .seconds(5))
+                    group.cancelAll()
+                }
+            }
+        }
+    }
+
     /// The peers create the cache of claims on first use, so this also covers the race between those registrations.
     @Test func exactlyOneOfManyCallersWins() async throws {
         try await withTestCluster(4) { cluster in
