@@ -55,7 +55,7 @@ extension Question {
 
     private static let local = Question(
         title: "What does a read in the same process cost?",
-        method: "One thread reads 100-byte values with a Zipf distribution. By default, each read of a class instance decodes a new object.",
+        method: "One thread reads 100-byte values with a Zipf distribution. By default, each read of an object decodes a new one.",
         chart: "near",
         rows: [
             Row("Near hit, 10,000 structs", "near.peek.plain.10000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
@@ -83,6 +83,7 @@ extension Question {
                 Row("\(peers) peers, 50 callers: owners' CPU per read", "rpc.get.50.global.answering", in: comparison, against: redis),
             ]
         } + [
+            Row("2 peers, 1 caller on the peer's event loop", "rpc.get.1.eventLoop.throughput", against: ["redis", "floor"]),
             Row("3 peers that also call, 50 callers", "three.get.50.embedded.throughput", against: redis),
             Row("Strict cache, 50 callers", "rpc.get.50.global.throughput", in: "strict", against: redis),
             Row("With encryption, 50 callers", "encryption.get.50.100.throughput", against: ["without encryption"]),
