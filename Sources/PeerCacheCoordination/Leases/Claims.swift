@@ -25,8 +25,8 @@ extension CachePeer {
         }
         let outcomes = leases.claims, claims = leaseCache("peercache.claims"), claimant = UInt64.random(in: .min ... .max)
         do {
-            try await PeerCacheError.converting { try await cluster.checkMayAcquireLeases() }
             let token: Int64? = try await claims.updateIdempotently(name, ttl: duration) { record in
+                try cluster.checkMayAcquireLeases()
                 // Our own record means that an earlier attempt was stored but not acknowledged.
                 guard record == nil || record?.claimant == claimant else { return .keep(nil) }
                 let new = LeaseRecord(peer: id, claimant: claimant, token: cluster.fencingToken(above: record))

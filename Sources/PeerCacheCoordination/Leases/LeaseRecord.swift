@@ -29,8 +29,8 @@ extension CachePeer {
 
 extension Cluster {
     /// Throws if this peer is alone only because it could not find or join its cluster. Other instances probably hold the leases then.
-    func checkMayAcquireLeases() async throws {
-        try await lifecycle.waitUntilStarted()
+    /// Call this inside the update, which runs only after the search for the cluster has ended.
+    func checkMayAcquireLeases() throws {
         switch lifecycle.transport?.bootstrapStatus {
         case nil, .searching, .unlisted, .foreign(_, .cluster): break
         case .undiscovered, .foreign:
@@ -54,9 +54,9 @@ extension Cache where Key == String, Value == LeaseRecord {
     /// Updates a record, and tries again if the outcome is unknown. `decide` must therefore recognize a record that it has written itself.
     ///
     /// Unlike `update`, this leaves the expiry alone if the record is kept.
-    func updateIdempotently<Result>(_ name: String, ttl: Duration? = nil, _ decide: (LeaseRecord?) -> LeaseChange<Result>) async throws
-        -> Result
-    {
+    func updateIdempotently<Result>(
+        _ name: String, ttl: Duration? = nil, _ decide: (LeaseRecord?) throws -> LeaseChange<Result>
+    ) async throws -> Result {
         let codec = ValueCodec<LeaseRecord>.json
         var attemptsLeft = 3, indeterminate: PeerCacheError?
         while true {
@@ -64,7 +64,7 @@ extension Cache where Key == String, Value == LeaseRecord {
             do {
                 return try await PeerCacheError.converting {
                     try await untyped.change(Array(name.utf8)) { found in
-                        switch decide(found.flatMap { try? codec.decode($0.bytes) }) {
+                        switch try decide(found.flatMap { try? codec.decode($0.bytes) }) {
                         case .keep(let result): (.keep, result)
                         case .write(let record, let result): (.write(.value(try codec.encode(record), ttl: ttl, isFill: false)), result)
                         }

@@ -58,12 +58,12 @@ public struct Singleton: Service, Sendable {
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
         var mayHaveWritten = false
         do {
-            try await cluster.checkMayAcquireLeases()
             // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
             // begin before the cluster has replaced that owner.
             guard watcher.mayAcquire(try await records.get(name), in: cluster) else { return nil }
             let requestedAt = ClusterClock.continuousNanoseconds
             return try await records.updateIdempotently(name) { record in
+                try cluster.checkMayAcquireLeases()
                 guard watcher.mayAcquire(record, in: cluster) else { return .keep(nil) }
                 let new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: cluster.fencingToken(above: record))
                 mayHaveWritten = true

@@ -82,7 +82,7 @@ package final class Auditor: Sendable {
             if isRoundDue { state.lastRoundAt = now }
             // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
             let sweeps = isRoundDue && cache.dependencyNode.hasDependents
-            let hashes = isRoundDue ? takeSample(of: sweeps ? (schedule.keys + 1) / 2 : schedule.keys, from: &state.cursor) : []
+            let hashes = isRoundDue ? takeSample(of: sweeps ? schedule.keys / 2 : schedule.keys, from: &state.cursor) : []
             state.isRunning = !suspects.isEmpty || !hashes.isEmpty || sweeps
             return state.isRunning ? (suspects, hashes, sweeps ? schedule.keys - hashes.count : 0) : nil
         }

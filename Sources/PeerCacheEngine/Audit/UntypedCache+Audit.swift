@@ -22,7 +22,8 @@ extension UntypedCache {
     /// around. A call visits about 65,536 of the store's entries at most, so it may return fewer keys even if there are more.
     func ownedKeys(upTo count: Int, from cursor: inout UInt32) -> [HashedKey] {
         guard count > 0 else { return [] }
-        let share = min(1, Double(count * copies) / Double(store.usage(of: index).entries + 1), 65_536 / Double(store.memory.entries + 1))
+        let own = store.usage(of: index), all = store.memory
+        let share = min(1, Double(count * copies) / Double(own.entries + 1), 65_536 / Double(all.entries + all.tombstones + 1))
         let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max))), routing = cluster.routing
         let owned = store.cachedKeys(of: index, hashes: cursor...last).map(key).filter { routing.isOwned($0.hash) }
         let keys = Array(owned.sorted { $0.hash < $1.hash }.prefix(count))
