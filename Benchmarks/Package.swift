@@ -4,7 +4,7 @@ import PackageDescription
 
 // In CI, this package enables the same traits as the Examples package, so both can share one build of the library.
 let traits: Set<Package.Dependency.Trait> =
-    Context.environment["PEERCACHE_CI"] == nil ? ["Lua", "Zstd"] : [.defaults, "Hummingbird", "Zstd"]
+    Context.environment["PEERCACHE_CI"] == nil ? ["Lua", "Zstd"] : [.defaults, "Hummingbird", "Lua", "Zstd"]
 
 let package = Package(
     name: "Benchmarks",

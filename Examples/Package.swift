@@ -3,7 +3,7 @@ import PackageDescription
 
 // In CI, this package enables the same traits as the Benchmarks package, so both can share one build of the library.
 let traits: Set<Package.Dependency.Trait> =
-    Context.environment["PEERCACHE_CI"] == nil ? [.defaults, "Hummingbird"] : [.defaults, "Hummingbird", "Zstd"]
+    Context.environment["PEERCACHE_CI"] == nil ? [.defaults, "Hummingbird"] : [.defaults, "Hummingbird", "Lua", "Zstd"]
 
 let package = Package(
     name: "Examples",
