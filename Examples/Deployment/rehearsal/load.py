@@ -101,6 +101,8 @@ class Load:
         self.figures, self.errors, self.lock, self.isEnding = collections.Counter(), collections.Counter(), threading.Lock(), False
         self.slowest, self.since = 0.0, time.monotonic()
         self.threads = []
+        # Each worker holds its lock from the start of a command until the outcome has been counted.
+        self.busy = [threading.Lock() for _ in range(1 + self.READERS)]
 
     def write_all(self):
         client = Client(self.service, self.password)
@@ -114,8 +116,8 @@ class Load:
         client.close()
 
     def begin(self):
-        self.threads = [threading.Thread(target=self.work, args=(work, pause), daemon=True) for work, pause in [
-            (self.write_one, 0.006), *[(self.read_one, 0.003)] * self.READERS]]
+        self.threads = [threading.Thread(target=self.work, args=(work, pause, busy), daemon=True) for (work, pause), busy in zip([
+            (self.write_one, 0.006), *[(self.read_one, 0.003)] * self.READERS], self.busy)]
         for thread in self.threads:
             thread.start()
 
@@ -124,16 +126,17 @@ class Load:
         for thread in self.threads:
             thread.join()
 
-    def work(self, one, pause):
+    def work(self, one, pause, busy):
         client, count = Client(self.service, self.password), 0
         while not self.isEnding:
-            began, retries = time.monotonic(), client.retries
-            outcome = one(client, random.choice(self.values))
-            took, count = time.monotonic() - began, count + 1
-            with self.lock:
-                self.figures.update([one.__name__, outcome] if outcome else [one.__name__])
-                self.figures["retries"] += client.retries - retries
-                self.slowest = max(self.slowest, took)
+            with busy:
+                began, retries = time.monotonic(), client.retries
+                outcome = one(client, random.choice(self.values))
+                took, count = time.monotonic() - began, count + 1
+                with self.lock:
+                    self.figures.update([one.__name__, outcome] if outcome else [one.__name__])
+                    self.figures["retries"] += client.retries - retries
+                    self.slowest = max(self.slowest, took)
             if count % 200 == 0:
                 client.close()  # so that every node has clients
             time.sleep(pause)
@@ -169,6 +172,10 @@ class Load:
 
     def take(self):
         """What has happened since the last call."""
+        # Wait for running commands, so that their failures do not count against the next phase.
+        for busy in self.busy:
+            with busy:
+                pass
         with self.lock:
             taken = self.figures, self.errors, self.slowest
             self.figures, self.errors, self.slowest, self.since = collections.Counter(), collections.Counter(), 0.0, time.monotonic()
@@ -178,6 +185,7 @@ class Load:
         """Values that no node gives any more, or an older one in their place."""
         time.sleep(OLDER_FOR)
         client, lost = Client(self.service, self.password), []
+        client.TRIES = 20  # The service may still list a lost node, and this check must reach a live one.
         for first in range(0, len(self.values), 500):
             batch = self.values[first:first + 500]
             before = [(value.confirmed, value.since) for value in batch]
