@@ -10,6 +10,7 @@ final class ChannelPlugin: Plugin, MetricSource {
         /// The open connections on which a peer has said goodbye. No message is lost when they close.
         var finished: Set<ObjectIdentifier> = []
         var checkedAt: Int64 = 0
+        var deadSenders = DeadSenderNotices()
         var isClosed = false
     }
 
@@ -73,7 +74,7 @@ final class ChannelPlugin: Plugin, MetricSource {
     @discardableResult
     private func reportGaps(to connection: PeerConnection) -> Bool { hubs.all.allSatisfy { $0.reportGap(to: connection) } }
 
-    /// Reports a loss if a member has been disconnected for a while, because that member cannot send its `gap` packet.
+    /// Reports a loss if a member is dead or has been disconnected for a while, because that member cannot send its `gap` packet.
     private func checkMembers() {
         let now = ClusterClock.monotonicNanoseconds, routing = cluster.routing
         let isDue = state.withLock { state in
@@ -86,8 +87,9 @@ final class ChannelPlugin: Plugin, MetricSource {
             guard member.status.isPlaced, member.record.id != routing.me else { return false }
             return now - (cluster.directory.disconnectedSince(member.record.id) ?? now) >= Self.disconnectedNanoseconds
         }
+        let clock = cluster.now, isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }
         for hub in hubs.all {
-            if isAnyDisconnected { hub.reportLoss() }
+            if isAnyDisconnected || isNoticeDue { hub.reportLoss() }
             hub.keepPeers { view.member($0)?.status.isPresent == true || cluster.directory.connection(to: $0) != nil }
         }
     }
