@@ -7,7 +7,7 @@ internal import PeerCacheEngine
 struct LeaseWatcher {
     /// Identifies this instance's own records.
     let claimant = UInt64.random(in: .min ... .max)
-    private var record: LeaseRecord?
+    private(set) var record: LeaseRecord?
     /// The peer that may still be running the work, or nil if the lease is free.
     private var holder: String?
     private var changedAt: Int64 = 0

@@ -55,7 +55,25 @@ public struct Singleton: Service, Sendable {
 
     // MARK: The lease
 
+    /// How long the only other instance has been lost, in nanoseconds, if that keeps the lease from being stored until `isolationTimeout`
+    /// has passed. The work does not wait that long, unless the application has raised that timeout to guard against partitions.
+    private var timeAlone: Int64? {
+        let ownership = peer.engine.replicator.lease
+        guard ownership.isolationTimeout <= CachePeerConfiguration.defaultIsolationTimeout, let partner = ownership.lostPartner else {
+            return nil
+        }
+        // A replacement for the lost instance can store the lease if it owns the key.
+        let owner = cluster.routing.owner(records.untyped.hash(Array(name.utf8)))
+        return owner == cluster.me || owner == partner.id ? partner.silence : nil
+    }
+
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
+        if let timeAlone {
+            guard timeAlone >= SingletonLease.aloneNanoseconds else { return nil }
+            log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
+            let token = cluster.fencingToken(above: watcher.record)
+            return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, isStored: false)
+        }
         var mayHaveWritten = false
         do {
             // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
@@ -79,9 +97,14 @@ public struct Singleton: Service, Sendable {
     /// Renews the lease until it is lost or the task is cancelled.
     private func keepRenewing(_ lease: SingletonLease, as claimant: UInt64) async {
         var own = LeaseRecord(peer: peer.id, claimant: claimant, token: lease.token), delay = SingletonLease.renewalInterval
+        var isStored = lease.isStored
         while (try? await ClusterClock.sleep(for: delay)) != nil, lease.isHeld {
             own.renewals += 1
             let requestedAt = ClusterClock.continuousNanoseconds
+            if !isStored, timeAlone != nil {
+                lease.renewed(requestedAt: requestedAt)
+                continue
+            }
             do {
                 // Overwrite a missing or older record. If two holders meet after a partition, the one with the higher token must continue,
                 // because a database that checks tokens already rejects the other.
@@ -91,7 +114,7 @@ public struct Singleton: Service, Sendable {
                 }
                 guard isRenewed else { return lease.end() }
                 lease.renewed(requestedAt: requestedAt)
-                delay = SingletonLease.renewalInterval
+                (isStored, delay) = (true, SingletonLease.renewalInterval)
             } catch {
                 log(.debug, "Cannot renew the singleton's lease; retrying", error)
                 delay = .nanoseconds(Self.pollNanoseconds)
@@ -101,6 +124,7 @@ public struct Singleton: Service, Sendable {
 
     /// Marks this instance's record as released. The unstructured task ignores the caller's cancellation.
     private func release(as claimant: UInt64) async {
+        if timeAlone != nil { return }
         let release = Task {
             try await records.updateIdempotently(name) { record -> LeaseChange<Void> in
                 guard var record, record.claimant == claimant else { return .keep(()) }

@@ -8,17 +8,21 @@ public final class SingletonLease: Sendable {
     /// How long another instance must see no renewal before it takes over. The difference from `validNanoseconds` gives cancelled work
     /// time to end.
     static let takeoverNanoseconds: Int64 = 11_000_000_000
+    /// How long the survivor of two instances waits before it runs the work without a majority.
+    static let aloneNanoseconds: Int64 = 13_000_000_000
     static let renewalInterval = Duration.seconds(1)
 
     /// The fencing token, which is higher than the token of every earlier holder. Store it with the work's writes, and make the database
     /// reject writes with a lower token.
     public let token: Int64
+    /// Whether the cluster granted the lease. If not, the survivor of two instances took it, and stores it as soon as it can.
+    let isStored: Bool
     private let validUntil: Atomic<Int64>
 
     /// - Parameter requestedAt: The value of `ClusterClock.continuousNanoseconds` before the record was written. That clock includes
     ///   suspensions of the machine, during which the other instances keep counting.
-    init(token: Int64, requestedAt: Int64) {
-        self.token = token
+    init(token: Int64, requestedAt: Int64, isStored: Bool = true) {
+        (self.token, self.isStored) = (token, isStored)
         validUntil = Atomic(requestedAt + Self.validNanoseconds)
     }
 

@@ -46,6 +46,8 @@ package struct OwnershipLease: Sendable {
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
+    /// The time of the last tick, and of the first tick after the last pause or suspension.
+    private var tickedAt = never, awakeSince = never
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
@@ -91,6 +93,13 @@ package struct OwnershipLease: Sendable {
 
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
 
+    /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. `silence` is how long that voter has not
+    /// responded, counting only the time since this peer's last pause.
+    package func lostPartner(now: Int64) -> (id: PeerID, silence: Int64)? {
+        guard hasJoined, status == .lapsed, members.keys.count == 2, let id = voters.first, let voter = members[id] else { return nil }
+        return (id, now - tickedAt > duration ? 0 : now - max(voter.renewedAt, awakeSince))
+    }
+
     /// Call this when the peer has finished searching for its cluster.
     package mutating func join(now: Int64) {
         hasJoined = true
@@ -118,12 +127,15 @@ package struct OwnershipLease: Sendable {
     /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
     package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
         let suspension = min(max(0, suspension), .max / 8)
+        awakeSince = now
         members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
         tick(now: now)
     }
 
     package mutating func tick(now: Int64) {
         guard hasJoined else { return }
+        if now - tickedAt > duration { awakeSince = now }
+        tickedAt = now
         renewOwnVote(now: now)
         expiry = majorityRenewedAt + duration
         if now >= expiry, let lostAt = members.values.compactMap(\.lostAt).max(), now - lostAt >= isolationTimeout {

@@ -53,9 +53,11 @@ private final class Job: Sendable {
     }
 }
 
-private func withStandardCluster(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
+private func withStandardCluster(
+    _ count: Int, isolationTimeout: Duration = .seconds(30), _ body: (TestCluster) async throws -> Void
+) async throws {
     try await withTestCluster(
-        count, configure: { ($0.failureDetection, $0.isolationTimeout) = (.standard, .seconds(30)) },
+        count, configure: { ($0.failureDetection, $0.isolationTimeout) = (.standard, isolationTimeout) },
         prepare: { _ = $0.singleton("job") {} }, body)
 }
 
@@ -156,6 +158,87 @@ private func peer(of cluster: TestCluster, ownsLease: Bool) throws -> CachePeer 
                     #expect(job.runs.count == 2 && job.running.count == 1)
                 }
             }
+        }
+    }
+
+    /// The survivor with the higher ID has no majority, and the cluster does not serve it until `isolationTimeout` has passed.
+    @Test(arguments: [false, true], [false, true])
+    func workMovesWithin15SecondsAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, survivorWasHolder: Bool) async throws {
+        try await withStandardCluster(2) { cluster in
+            let peers = cluster.peers.sorted { ($0.cluster.me < $1.cluster.me) == survivorHasLowerID }, survivor = peers[0]
+            let job = Job(mayOverlap: true), holder = peers[survivorWasHolder ? 0 : 1]
+            try await job.run(on: [holder]) { _ in
+                try await job.run(on: peers.filter { $0 !== holder }) { _ in
+                    try await ClusterClock.sleep(for: .milliseconds(3010))
+                    try await cluster.pause(peers[1])
+                    try await ClusterClock.sleep(for: .seconds(14))
+                    let token = job.running.first { $0.peer === survivor && $0.lease.isHeld }?.lease.token
+                    #expect(token != nil)
+                    try await ClusterClock.sleep(for: .seconds(60))
+                    #expect(job.running.contains { $0.lease.token == token }, "the work is not interrupted again")
+                    try await cluster.resume(peers[1])
+                    try await ClusterClock.sleep(for: .seconds(15))
+                    #expect(job.running.count == 1)
+                }
+            }
+        }
+    }
+
+    @Test(arguments: [false, true], [Duration.seconds(7), .seconds(25)])
+    func twoPeersOverlapOnlyIfTheirPartitionIsLongAndIsolationTimeoutIsNotRaised(isRaised: Bool, length: Duration) async throws {
+        try await withStandardCluster(2, isolationTimeout: .seconds(isRaised ? 120 : 30)) { cluster in
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, overlaps = !isRaised && length > .seconds(11)
+            let job = Job(mayOverlap: overlaps)
+            try await job.run(on: [peers[0]]) { _ in
+                try await job.run(on: [peers[1]]) { _ in
+                    try await ClusterClock.sleep(for: .seconds(3))
+                    try peers[0].setLink(to: peers[1], isBlocked: true)
+                    try await ClusterClock.sleep(for: length)
+                    #expect(job.running.count == (overlaps ? 2 : 1))
+                    let highest = job.runs.last?.lease.token
+                    try peers[0].setLink(to: peers[1], isBlocked: false)
+                    try await ClusterClock.sleep(for: .seconds(20))
+                    #expect(job.running.count == 1)
+                    if overlaps { #expect(job.running.first?.lease.token == highest) }
+                }
+            }
+        }
+    }
+
+    /// The lost instance is replaced before or after the survivor has started alone. The two must not both run the work.
+    @Test(arguments: [5, 20], 1...3) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int, attempt: Int) async throws {
+        try await withStandardCluster(2) { cluster in
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, job = Job(mayOverlap: true)
+            let new = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[1].address)]))
+            _ = job.singleton(on: new)
+            try await job.run(on: [peers[1]]) { _ in
+                try peers[0].setLink(to: peers[1], isBlocked: true)
+                try peers[0].setLink(to: new, isBlocked: true)
+                try await ClusterClock.sleep(for: .seconds(seconds))
+                try await new.start()
+                try await job.run(on: [new]) { _ in
+                    var counts: [Int] = []
+                    for _ in 0..<40 {
+                        try await ClusterClock.sleep(for: .seconds(1))
+                        counts.append(job.running.count)
+                    }
+                    #expect(counts.count { $0 > 1 } <= 1 && counts.dropFirst(10).allSatisfy { $0 == 1 }, "\(counts)")
+                }
+            }
+            await new.stop()
+        }
+    }
+
+    @Test func observerOfOnePeerDoesNotStartASecondRun() async throws {
+        try await withStandardCluster(1) { cluster in
+            let seeds = cluster.peers.compactMap(\.address), job = Job()
+            let observer = try CachePeer(configuration: testConfiguration(seeds: seeds) { $0.role = .observer })
+            try await observer.start()
+            try await job.run(on: cluster.peers) { _ in
+                try await job.run(on: [observer]) { _ in try await ClusterClock.sleep(for: .seconds(20)) }
+                #expect(job.runs.count == 1)
+            }
+            await observer.stop()
         }
     }
 

@@ -69,6 +69,19 @@ import PeerCacheTestTraits
         #expect(lease.status == .held && lease.generation > generation)
     }
 
+    @Test(arguments: [false, true]) func silenceOfALostPartnerExcludesPauses(isSuspended: Bool) {
+        var lease = joined(2, of: 2)
+        renew(&lease, by: [1], during: 1...2)
+        #expect(lease.lostPartner(now: 2 * Self.second) == nil)
+        renew(&lease, by: [], during: 3...7)
+        #expect(lease.lostPartner(now: 7 * Self.second)?.silence == 5 * Self.second)
+        let resumedAt = (isSuspended ? 8 : 30) * Self.second
+        if isSuspended { lease.discardRenewals(suspendedFor: 20 * Self.second, now: resumedAt) }
+        #expect(lease.lostPartner(now: resumedAt)?.silence == 0)
+        lease.tick(now: resumedAt)
+        #expect(lease.lostPartner(now: resumedAt + Self.second)?.silence == Self.second)
+    }
+
     @Test func minorityContinuesOnlyAfterIsolationTimeout() {
         var lease = joined(1, of: 3)
         lease.update(view(3, departed: [2, 3]), now: 8 * Self.second)
