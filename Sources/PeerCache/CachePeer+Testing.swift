@@ -11,6 +11,7 @@ extension CachePeer {
     package func startStandalone() {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
+        record.versionHigh = configuration.maxProtocolVersion
         let member = Member(record, status: .alive), me = record.id
         let view = MembershipView(me: me, members: [member], version: 1, digest: member.digestPart)
         cluster.table.publish(Routing(placement: .single(PlacementMember(id: me), digest: view.digest), me: me, view: view))

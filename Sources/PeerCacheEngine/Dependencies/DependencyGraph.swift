@@ -90,7 +90,9 @@ package final class DependencyGraph: Sendable {
             path.append((current, next + 1))
             if visited.insert(dependents[next]).inserted { path.append((dependents[next], 0)) }
         }
-        return finished.dropLast().reversed().compactMap { caches[$0] }.filter { $0.failure == nil }
+        // A test may release its standalone peer, which empties the registry, and keep using the caches.
+        let found = finished.dropLast().reversed().compactMap { name in caches[name] ?? caches.inUse.last { $0.name == name } }
+        return found.filter { $0.failure == nil }
     }
 
     /// Whether a member runs a version of PeerCache whose writes do not remove derived values.

@@ -229,6 +229,16 @@ import PeerCacheTestTraits
         }
     }
 
+    @Test func standalonePeerStoresAndRemovesDerivedValues() async throws {
+        let shop = Shop(try CachePeer.alone(), rows, builds: builds)
+        try await shop.pages.expect(1, "[(old)]")
+        rows.set(1, "new")
+        try await shop.pages.expect(1, "[(old)]")
+        await shop.products.invalidate(1)
+        try await shop.pages.expect(1, "[(new)]")
+        #expect(builds.queries == 2)
+    }
+
     @Test func tagRemovalReachesValuesBuiltFromAnAbsence() async throws {
         try await withShops { _, shops in
             try await expect(shops.map(\.pages), 1, "[(old)]")
@@ -530,7 +540,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test func valueBuiltFromAReplicaOrALocalLoadIsNotStored() async throws {
+    @Test func valueBuiltFromALocalLoadIsNotStored() async throws {
         try await withShops { cluster, shops in
             let products = shops[0].products.untyped, paused = cluster.peers[2]
             let keys = (0..<400).filter { products.cluster.routing.owner(products.hash($0.keyBytes)) == paused.cluster.me }.prefix(2)
