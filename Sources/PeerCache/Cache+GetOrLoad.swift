@@ -17,22 +17,28 @@ extension Cache {
         try await getOrLoad(key) { _ in Loaded(try await load()) }
     }
 
-    /// Returns the value of a key, and calls `load` on a miss. The closure receives the old value, or nil if there is none. It returns a
-    /// ``Loaded``, which specifies whether the new value is stored, and for how long.
+    /// Returns the value of a key, and calls `load` on a miss. The closure receives the old value, or nil if there is none or if it
+    /// was built from inputs with a TTL. It returns a ``Loaded``, which specifies whether the new value is stored, and for how long.
     @inlinable
     public func getOrLoad(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         if let value = nearValue(key) { return value }
         return try await findOrLoad(key.keyBytes, load)
     }
 
-    @usableFromInline
-    func findOrLoad(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: start) }
-        do { return try await find(bytes, load) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+    /// Like `getOrLoad`, but `load` also receives an old value whose inputs may have expired. It may use that value only after a failure.
+    package func getOrLoadWithFallback(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+        if let value = nearValue(key) { return value }
+        return try await findOrLoad(key.keyBytes, oldIsFallback: true, load)
     }
 
-    private func find(_ bytes: [UInt8], _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+    @usableFromInline
+    func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+        let start = ClusterClock.monotonicNanoseconds
+        defer { untyped.metrics.operations.record(.get, since: start) }
+        do { return try await find(bytes, oldIsFallback, load) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+    }
+
+    private func find(_ bytes: [UInt8], _ oldIsFallback: Bool, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         try await untyped.prepare(bytes)
         let key = untyped.key(bytes), token = untyped.nearToken(key.hash)
         // The recorder of an enclosing load, for which this key is an input.
@@ -59,10 +65,10 @@ extension Cache {
         let loaded: Loaded<Value>, inputs = untyped.makeInputRecorder()
         var result: ErasedLoader.Result
         do {
-            let previous = lease.old.flatMap { PreviousValue($0, codec) }
+            let old = oldIsFallback || lease.old?.isReusable == true ? lease.old : nil, previous = old.flatMap { PreviousValue($0, codec) }
             loaded = try await LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs).run { try await load(previous?.value) }
             result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: previous)
-            inputs?.apply(to: &result, of: key, in: untyped, old: lease.old)
+            inputs?.apply(to: &result, of: key, in: untyped, old: old)
             untyped.resolveTTL(of: &result, key)
         } catch {
             if let stale = await untyped.end(lease, of: key, LoadLease.Outcome(error)), let value = value(of: stale, key, token: nil) {

@@ -208,7 +208,10 @@ extension Cache {
         let isUsable =
             (LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash)) && untyped.keyHolder.isLocalReplicaUsable(key.hash)
         let found = isUsable && !untyped.pendingRemovals.covers(key, of: untyped) ? untyped.storedValue(key) : nil
-        untyped.activeRecorder?.record(key.hash, in: untyped, found)
+        if let recorder = untyped.activeRecorder {
+            recorder.record(key.hash, in: untyped, found)
+            recorder.limitToLocalAbsence(of: key, in: untyped)
+        }
         guard let found else { return nil }
         return untyped.isInvalidated(found, of: key, by: untyped.invalidationFence(for: key)) ? nil : try? codec.decode(found.bytes)
     }

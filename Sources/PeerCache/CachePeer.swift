@@ -157,8 +157,8 @@ public final class CachePeer: Service, Sendable {
     }
 
     /// Registers a cache whose loader returns a ``Loaded``, which specifies whether the value is stored, and for how long. The loader
-    /// receives the old value, or nil if there is none. Return the old value if the data source reports "not modified". The other
-    /// parameters are the same as with a plain loader.
+    /// receives the old value, or nil if there is none or if it was built from inputs with a TTL. Return the old value if the data source
+    /// reports "not modified". The other parameters are the same as with a plain loader.
     public func cache<Key: CacheKey, Value: Sendable>(
         _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>

@@ -29,7 +29,7 @@ extension ResponseCache {
                 if directives.isHead {
                     cached = try await pages.get(key)
                 } else {
-                    cached = try await pages.getOrLoad(key) { old in
+                    cached = try await pages.getOrLoadWithFallback(key) { old in
                         // Create the `Load` only on a miss, because copying its fields costs more than a cache hit.
                         var newLoad = Load(cache: self, directives: directives, urlKey: urlKey, variants: variants, removedPage: removed)
                         defer { load = newLoad }

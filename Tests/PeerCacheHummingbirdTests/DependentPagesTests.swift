@@ -45,7 +45,8 @@ import Testing
     @Test func stalePageThatReplacesAnErrorIsStillRemovedWithItsProduct() async throws {
         let isDown = Lock(false)
         try await withPeers { peers in
-            let products = peers[0].cache("products", key: Int.self, value: String.self) { _ in "a" }, router = Router()
+            let products = peers[0].cache("products", key: Int.self, value: String.self, options: .init(ttl: .seconds(600))) { _ in "a" }
+            let router = Router()
             router.add(
                 middleware: ResponseCacheMiddleware(ResponseCache(peers[0], options: .init(staleFor: .seconds(600)), dependsOn: [products]))
             )

@@ -18,6 +18,7 @@ extension UntypedCache {
             found = try await load(key, under: lease)
         }
         recordRead(key, found?.source ?? .absent, reason)
+        if let recorder, found == nil, loader == nil { await recorder.limitToCachedAbsence(of: key, in: self) }
         recorder?.endRead(of: key.hash, in: self, found)
         return found
     }
@@ -36,6 +37,7 @@ extension UntypedCache {
     package func readStored(_ key: HashedKey) async throws -> FoundValue? {
         let recorder = beginRecordedRead(), found = try await readCachedUncounted(key)
         recordRead(key, found?.source ?? .absent)
+        if let recorder, found == nil { await recorder.limitToCachedAbsence(of: key, in: self) }
         recorder?.endRead(of: key.hash, in: self, found)
         return found
     }
@@ -330,7 +332,9 @@ extension PrimaryBackupCache {
         }
         let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
         let owner = unresponsive ?? routing.owner(key.hash)
-        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive {
+        // A replica may have missed an invalidation whose derived values are already removed, so only the owner can provide an input.
+        let isInput = cache.activeRecorder != nil
+        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive && (!isInput || replica == owner) {
             var found: FoundValue?
             if replica == routing.me {
                 // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.

@@ -15,7 +15,7 @@ extension UntypedCache {
                 _ = try await Deadline.limit(to: deadline) { try await remove(key) }
             }
             let fence = invalidationFence(for: key)
-            var hasWritten = false
+            var hasWritten = false, isAbsent = false
             func decideChecked(_ found: FoundValue?) throws -> (UpdateAction, Result) {
                 let found = found.flatMap { isInvalidated($0, of: key, by: fence) ? nil : $0 }
                 let (change, result): (UpdateAction, Result)
@@ -24,6 +24,7 @@ extension UntypedCache {
                     throw error
                 }
                 if case .write = change { hasWritten = true }
+                isAbsent = found == nil
                 activeRecorder?.record(key.hash, in: self, found)
                 switch change {
                 case .keep, .write(.absence, _): break
@@ -40,9 +41,11 @@ extension UntypedCache {
                 }
                 return (change, result)
             }
-            return try await Deadline.limit(to: deadline) {
+            let result = try await Deadline.limit(to: deadline) {
                 try await changing(hasWritten ? .keys([key.hash]) : nil) { try await consistency.update(key, decideChecked) }
             }
+            if isAbsent, !hasWritten, let recorder = activeRecorder { await recorder.limitToCachedAbsence(of: key, in: self) }
+            return result
         } catch { throw thrown ?? recordFailure(error) }
     }
 

@@ -12,6 +12,9 @@ extension HashedTag {
     /// Every change to any input removes this tag. A value gets it if its inputs are unknown or too many to list.
     static let anyInput = HashedTag(rawValue: .max - 1)
 
+    /// Marks a value that has an input with a TTL. This tag is never removed.
+    static let expiringInput = HashedTag(rawValue: .max - 2)
+
     /// The bits are inverted to distinguish a key from a tag that has the same name.
     static func input(keyHash: UInt64) -> HashedTag { HashedTag(rawValue: ~keyHash) }
 

@@ -72,6 +72,22 @@ package final class InputRecorder: Sendable {
         }
     }
 
+    /// Limits the TTL to that of the key's cached absence, if it has one. A read that cannot load is not told about cached absences, so
+    /// this asks the key's owner.
+    func limitToCachedAbsence(of key: HashedKey, in cache: UntypedCache) async {
+        let cluster = cache.cluster
+        guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else { return distrust() }
+        if owner == cluster.me { return limitToLocalAbsence(of: key, in: cache) }
+        let message = cache.message(.getFromReplica(allowsExpired: false), key: key.bytes)
+        guard case .absent(_, _, let ttl) = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
+        else { return distrust() }
+        limitTTL(to: ttl.map(Duration.init(milliseconds:)))
+    }
+
+    package func limitToLocalAbsence(of key: HashedKey, in cache: UntypedCache) {
+        limitTTL(to: cache.cachedAbsenceTTL(key).map(Duration.init(milliseconds:)))
+    }
+
     /// Adds the recorded inputs to the result of a load in the dependent cache.
     /// - Parameter old: The previous value, if the loader has received it.
     package func apply(to result: inout ErasedLoader.Result, of key: HashedKey, in cache: UntypedCache, old: FoundValue?) {
@@ -83,7 +99,7 @@ package final class InputRecorder: Sendable {
         // An absence cannot carry tags, so it is not cached.
         guard result.value != nil else { return result.ttl = .zero }
         if result.tags != .tooMany {
-            let own = result.tags.tags, all = ValueTags(own + inputs.tags)
+            let own = result.tags.tags + (inputs.ttl == nil ? [] : [.expiringInput]), all = ValueTags(own + inputs.tags)
             result.tags = all == .tooMany ? ValueTags(own + [.anyInput]) : all
         }
         // Shortly after a change in another region, an input may come from a database that has not received that change yet.
@@ -97,6 +113,11 @@ package final class InputRecorder: Sendable {
         result.ttl = min(cache.ttl(result.ttl, key.hash) ?? limit, limit)
         if limit == .zero { result.isStored = false }
     }
+}
+
+extension FoundValue {
+    /// Whether a load may reuse this value. If the value was built from inputs that expire, a reused part would outlive them.
+    package var isReusable: Bool { !tags.tags.contains(.expiringInput) }
 }
 
 extension UntypedCache {
@@ -132,7 +153,7 @@ extension UntypedCache {
     func callLoader(_ loader: ErasedLoader, for key: HashedKey, old: FoundValue?) async throws -> ErasedLoader.Result? {
         try await cluster.traceLoad(cache: name) {
             guard let recorder = makeInputRecorder() else { return try await loader.load(key.bytes, old) }
-            let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder)
+            let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder), old = old?.isReusable == true ? old : nil
             guard var result = try await context.run({ try await loader.load(key.bytes, old) }) else { return nil }
             recorder.apply(to: &result, of: key, in: self, old: old)
             return result

@@ -78,10 +78,17 @@ extension UntypedCache {
     /// Returns the request for a local load. It can share a running load only if that load began after the key's latest invalidation.
     func localMiss(of key: HashedKey, _ loadKey: LoadKey, load: @escaping @Sendable (Stamp) async -> LoadResult) -> SingleFlight.Miss {
         let keyFence = pendingRemovals.recent.loadFence(for: key.hash)
-        return missCheckingTags { [cluster] tagFence in
+        let makeMiss = { @Sendable [cluster] (tagFence: Stamp) in
             let fence = max(keyFence, tagFence)
             return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: fence), latestKnownStamp: fence, load: load)
         }
+        guard dependencyNode.hasInputs || activeRecorder != nil else { return missCheckingTags(makeMiss) }
+        // This peer may be cut off from other peers' invalidations. For a derived value or its input, the reader therefore waits for an
+        // older load to end, and then shares a new load with the other readers that have waited.
+        let arrival = cluster.makeStamp(above: .zero)
+        var miss = makeMiss(.zero)
+        miss.retryIfStale = { stamp, _ in stamp < arrival ? makeMiss(arrival) : nil }
+        return miss
     }
 
     /// Whether a pending invalidation forbids keeping a value in the near cache.

@@ -343,8 +343,7 @@ package final class SingleFlight: Sendable {
         }
         for case .resume(var waiters, _) in effects {
             switch result {
-            case .value(let loaded) where !loaded.tags.isEmpty:
-                waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
+            case .value(let loaded): waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
             case .absent: waiters.removeAll { moveToNewerLoad($0, ifStale: lease, nil) }
             default: break
             }

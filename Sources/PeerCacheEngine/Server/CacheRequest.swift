@@ -49,7 +49,8 @@ package struct CacheRequest {
 
     /// Responds with a miss and the key's latest known stamp. Rejects the request if that stamp is lost because the slot was released.
     package func respondWithMiss() {
-        reply.send(cache.keyHolder.hasSlot(hash) ? .absent(known: cache.latestKnownStamp(view)) : .rejected(.notHolder))
+        guard cache.keyHolder.hasSlot(hash) else { return reply.reject(.notHolder) }
+        reply.send(.absent(known: cache.latestKnownStamp(view), ttlMilliseconds: cache.cachedAbsenceTTL(key)))
     }
 
     /// Queues the request and returns `true` if a transaction has locked a key that the request reads or writes.

@@ -123,10 +123,7 @@ def check_pages(history: History) -> Iterator[Violation]:
     for calls in pages:
         invalidations = possibly_applied(calls, "invalidate")
         for read in acknowledged(calls, "get"):
-            # Every member has taken part in an invalidation that was confirmed before a fault, so the fault does not excuse missing it.
-            faults = [fault for fault in history.faults if fault.allows_stale_reads and fault.start <= read.end and read.start <= fault.end]
-            horizon = min([read.start, *(fault.start for fault in faults)])
-            required = [call for call in invalidations if call.end < horizon and (call.outcome == Outcome.OK or read.audit is not None)]
+            required = [call for call in invalidations if call.end < read.start and (call.outcome == Outcome.OK or read.audit is not None)]
             if read.value is None:
                 yield Violation("page is missing although the database has its row", [read])
             elif missed := [call for call in required if call.value > read.value]:

@@ -127,9 +127,9 @@ class PageTests(CheckerTestCase):
         self.expect([], call(0, "invalidate page", 2), call(0.5, "get page", 1), call(2, "get page", 2))
         self.expect(["old page after an invalidation"], call(0, "invalidate page", 2), call(2, "get page", 1))
 
-    def test_a_fault_excuses_only_invalidations_that_overlap_it(self) -> None:
+    def test_finds_an_old_page_even_during_a_fault(self) -> None:
         faults = [fault("kill", allows_stale_reads=True)]
-        self.expect([], call(11, "invalidate page", 2), call(13, "get page", 1), faults=faults)
+        self.expect(["old page after an invalidation"], call(11, "invalidate page", 2), call(13, "get page", 1), faults=faults)
         self.expect(["old page after an invalidation"], call(8, "invalidate page", 2), call(13, "get page", 1), faults=faults)
 
     def test_accepts_an_old_page_after_an_unconfirmed_invalidation_until_the_audit(self) -> None:
