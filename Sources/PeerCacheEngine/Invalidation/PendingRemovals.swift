@@ -189,7 +189,11 @@ package final class PendingRemovals: Sendable {
     }
 
     private func remove(_ item: Item) async -> Bool {
-        guard let cache = caches.byIndex[item.cache] else { return true }
+        // A test may release its standalone peer, which empties the registry, and keep using the caches.
+        guard let cache = caches.byIndex[item.cache] ?? caches.inUse.last(where: { $0.index == item.cache }) else {
+            change { state in state.bytes -= Self.tagCost * (state.tags.removeValue(forKey: item.cache)?.count ?? 0) }
+            return true
+        }
         // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
         guard cluster.lifecycle.hasJoined else { return false }
         do {

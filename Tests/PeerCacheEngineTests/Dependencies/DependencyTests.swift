@@ -239,6 +239,19 @@ import PeerCacheTestTraits
         #expect(builds.queries == 2)
     }
 
+    @Test func releasedStandalonePeerCompletesACancelledInvalidation() async throws {
+        let shop = Shop(try CachePeer.alone(), rows)
+        try await shop.pages.expect(1, "[(old)]")
+        rows.set(1, "new")
+        let task = Task {
+            withUnsafeCurrentTask { $0?.cancel() }
+            await shop.products.invalidate(1)
+        }
+        await task.value
+        try await eventually("no removal is pending") { shop.products.untyped.pendingRemovals.isIdle }
+        try await shop.pages.expect(1, "[(new)]")
+    }
+
     @Test func tagRemovalReachesValuesBuiltFromAnAbsence() async throws {
         try await withShops { _, shops in
             try await expect(shops.map(\.pages), 1, "[(old)]")
