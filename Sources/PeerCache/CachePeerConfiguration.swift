@@ -80,11 +80,7 @@ public struct CachePeerConfiguration: Sendable {
     ///
     /// During the wait, the peer accepts no writes and reports no misses for its own keys, because the majority may still be running behind
     /// a network partition. The peer does not wait for members that have left or are known to have crashed.
-    ///
-    /// In a cluster of two, a value above the default also makes singletons wait (<doc:Singletons>).
-    public var isolationTimeout: Duration = defaultIsolationTimeout
-
-    package static let defaultIsolationTimeout = Duration.seconds(30)
+    public var isolationTimeout: Duration = .seconds(30)
 
     /// How long a peer keeps serving requests after it announces a graceful shutdown, 0...5 min. Defaults to 500 ms.
     public var leaveGrace: Duration = .milliseconds(500)

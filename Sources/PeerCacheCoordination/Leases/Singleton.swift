@@ -5,7 +5,7 @@ public import ServiceLifecycle
 /// A service that runs some work on one instance of the cluster at a time. Run it on every instance.
 ///
 /// The instance that holds the singleton's lease runs the work, and the others wait to take over. This is not a lock: the work can run
-/// twice, for example during a long partition. Use ``SingletonLease/token`` to protect writes that must not overlap.
+/// twice, for example if two instances cannot reach each other. Use ``SingletonLease/token`` to protect writes that must not overlap.
 public struct Singleton: Service, Sendable {
     /// How often a waiting instance reads the lease, and how often the holder checks that its lease is still valid.
     private static let pollNanoseconds: Int64 = 250_000_000
@@ -16,14 +16,16 @@ public struct Singleton: Service, Sendable {
     private enum Ending: Sendable { case shutdown, leaseLost, returned, threw(any Error) }
 
     private let name: String
+    private let requiresMajority: Bool
     private let peer: CachePeer
     private let records: Cache<String, LeaseRecord>
     private let status: LeasePlugin.SingletonStatus
     private let work: @Sendable (SingletonLease) async throws -> Void
     private var cluster: Cluster { peer.cluster }
 
-    fileprivate init(name: String, peer: CachePeer, work: @escaping @Sendable (SingletonLease) async throws -> Void) {
-        (self.name, self.peer, self.work) = (name, peer, work)
+    fileprivate init(name: String, requiresMajority: Bool, peer: CachePeer, work: @escaping @Sendable (SingletonLease) async throws -> Void)
+    {
+        (self.name, self.requiresMajority, self.peer, self.work) = (name, requiresMajority, peer, work)
         records = peer.leaseCache("peercache.singletons")
         status = peer.leases.singletons.state(named: name) { LeasePlugin.SingletonStatus() }
     }
@@ -55,24 +57,21 @@ public struct Singleton: Service, Sendable {
 
     // MARK: The lease
 
-    /// How long the only other instance has been lost, in nanoseconds, if that keeps the lease from being stored until `isolationTimeout`
-    /// has passed. The work does not wait that long, unless the application has raised that timeout to guard against partitions.
+    /// How long the other instance has been unresponsive, in nanoseconds. It is nil unless this peer has lost its majority in a cluster of
+    /// two, and may run the work without storing a lease.
     private var timeAlone: Int64? {
-        let ownership = peer.engine.replicator.lease
-        guard ownership.isolationTimeout <= CachePeerConfiguration.defaultIsolationTimeout, let partner = ownership.lostPartner else {
-            return nil
-        }
+        guard !requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
         // A replacement for the lost instance can store the lease if it owns the key.
         let owner = cluster.routing.owner(records.untyped.hash(Array(name.utf8)))
-        return owner == cluster.me || owner == partner.id ? partner.silence : nil
+        return owner == cluster.me || owner == partner.id ? partner.unresponsiveFor : nil
     }
 
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
         if let timeAlone {
-            guard timeAlone >= SingletonLease.aloneNanoseconds else { return nil }
+            guard timeAlone >= SingletonLease.aloneNanoseconds, (try? cluster.checkMayAcquireLeases()) != nil else { return nil }
             log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
             let token = cluster.fencingToken(above: watcher.record)
-            return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, isStored: false)
+            return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, wasGranted: false)
         }
         var mayHaveWritten = false
         do {
@@ -82,12 +81,13 @@ public struct Singleton: Service, Sendable {
             let requestedAt = ClusterClock.continuousNanoseconds
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
-                guard watcher.mayAcquire(record, in: cluster) else { return .keep(nil) }
+                guard watcher.mayAcquire(record, in: cluster), watcher.hasWaitedForSurvivor() else { return .keep(nil) }
                 let new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: cluster.fencingToken(above: record))
                 mayHaveWritten = true
                 return .write(new, SingletonLease(token: new.token, requestedAt: requestedAt))
             }
         } catch {
+            watcher.restartWaitForSurvivor()
             log(.debug, "Cannot acquire the singleton's lease; retrying", error)
             if mayHaveWritten { await release(as: watcher.claimant) }
             return nil
@@ -97,7 +97,7 @@ public struct Singleton: Service, Sendable {
     /// Renews the lease until it is lost or the task is cancelled.
     private func keepRenewing(_ lease: SingletonLease, as claimant: UInt64) async {
         var own = LeaseRecord(peer: peer.id, claimant: claimant, token: lease.token), delay = SingletonLease.renewalInterval
-        var isStored = lease.isStored
+        var isStored = lease.wasGranted
         while (try? await ClusterClock.sleep(for: delay)) != nil, lease.isHeld {
             own.renewals += 1
             let requestedAt = ClusterClock.continuousNanoseconds
@@ -205,15 +205,19 @@ extension CachePeer {
     ///
     /// - Parameters:
     ///   - name: The name of the singleton, 1...100 bytes of UTF-8. If it is invalid, a later `run()` of the peer throws.
+    ///   - requiresMajority: Whether the survivor of two instances waits for the peer's `isolationTimeout` if it has no majority. By
+    ///     default it starts the work within 15 seconds, although the other instance may only be cut off.
     ///   - work: Runs until it is cancelled, and must then end within a second. If it returns or throws, it is restarted, possibly on
     ///     another instance.
-    public func singleton(_ name: String, work: @escaping @Sendable (SingletonLease) async throws -> Void) -> Singleton {
+    public func singleton(
+        _ name: String, requiresMajority: Bool = false, work: @escaping @Sendable (SingletonLease) async throws -> Void
+    ) -> Singleton {
         validate("singleton", named: name, problem: nil)
-        return Singleton(name: name, peer: self, work: work)
+        return Singleton(name: name, requiresMajority: requiresMajority, peer: self, work: work)
     }
 
     /// Creates a singleton whose work does not need the lease's fencing token.
-    public func singleton(_ name: String, work: @escaping @Sendable () async throws -> Void) -> Singleton {
-        singleton(name) { _ in try await work() }
+    public func singleton(_ name: String, requiresMajority: Bool = false, work: @escaping @Sendable () async throws -> Void) -> Singleton {
+        singleton(name, requiresMajority: requiresMajority) { _ in try await work() }
     }
 }

@@ -16,13 +16,13 @@ public final class SingletonLease: Sendable {
     /// reject writes with a lower token.
     public let token: Int64
     /// Whether the cluster granted the lease. If not, the survivor of two instances took it, and stores it as soon as it can.
-    let isStored: Bool
+    let wasGranted: Bool
     private let validUntil: Atomic<Int64>
 
     /// - Parameter requestedAt: The value of `ClusterClock.continuousNanoseconds` before the record was written. That clock includes
     ///   suspensions of the machine, during which the other instances keep counting.
-    init(token: Int64, requestedAt: Int64, isStored: Bool = true) {
-        (self.token, self.isStored) = (token, isStored)
+    init(token: Int64, requestedAt: Int64, wasGranted: Bool = true) {
+        (self.token, self.wasGranted) = (token, wasGranted)
         validUntil = Atomic(requestedAt + Self.validNanoseconds)
     }
 

@@ -10,7 +10,7 @@ package final class LeaseKeeper: Sendable {
     private let state: Lock<State>
     let duration: Duration
     private let writeDuration: Duration
-    package let isolationTimeout: Duration
+    private let isolationTimeout: Duration
     /// `validUntil` is when reads must stop, and `writableUntil` is when writes must stop. Both are in monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
     private let writableUntil = Atomic<UInt64>(0)
@@ -41,8 +41,8 @@ package final class LeaseKeeper: Sendable {
     /// Whether this peer is still searching for its cluster, or has lost contact with the majority.
     package var hasLapsed: Bool { !isHeld && state.withLock { $0.lease.status == .lapsed } }
 
-    /// The other peer of a cluster of two, if losing it has made the lease lapse. `silence` is in nanoseconds.
-    package var lostPartner: (id: PeerID, silence: Int64)? {
+    /// The other peer of a cluster of two, if losing it has made the lease lapse. The duration is in nanoseconds.
+    package var lostPartner: (id: PeerID, unresponsiveFor: Int64)? {
         state.withLock { $0.lease.lostPartner(now: ClusterClock.monotonicNanoseconds) }
     }
 

@@ -93,9 +93,9 @@ package struct OwnershipLease: Sendable {
 
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
 
-    /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. `silence` is how long that voter has not
-    /// responded, counting only the time since this peer's last pause.
-    package func lostPartner(now: Int64) -> (id: PeerID, silence: Int64)? {
+    /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
+    /// peer's last pause.
+    package func lostPartner(now: Int64) -> (id: PeerID, unresponsiveFor: Int64)? {
         guard hasJoined, status == .lapsed, members.keys.count == 2, let id = voters.first, let voter = members[id] else { return nil }
         return (id, now - tickedAt > duration ? 0 : now - max(voter.renewedAt, awakeSince))
     }

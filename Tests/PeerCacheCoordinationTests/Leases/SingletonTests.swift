@@ -17,17 +17,20 @@ private final class Job: Sendable {
     }
 
     private let state = Lock<[Run]>([])
-    private let mayOverlap: Bool
+    private let name: String
+    private let requiresMajority: Bool, mayOverlap: Bool
     private let windDown: Duration
 
     /// - Parameter windDown: How long the work takes to end after it has been cancelled.
-    init(mayOverlap: Bool = false, windDown: Duration = .milliseconds(100)) { (self.mayOverlap, self.windDown) = (mayOverlap, windDown) }
+    init(name: String = "job", requiresMajority: Bool = false, mayOverlap: Bool = false, windDown: Duration = .milliseconds(100)) {
+        (self.name, self.requiresMajority, self.mayOverlap, self.windDown) = (name, requiresMajority, mayOverlap, windDown)
+    }
 
     var runs: [Run] { state.withLock { $0 } }
     var running: [Run] { runs.filter(\.isRunning) }
 
     func singleton(on peer: CachePeer) -> Singleton {
-        peer.singleton("job") { [self] lease in
+        peer.singleton(name, requiresMajority: requiresMajority) { [self] lease in
             let earlier = state.withLock { exchange(&$0, with: $0 + [Run(peer: peer, lease: lease)]) }
             #expect(earlier.allSatisfy { $0.lease.token < lease.token && (mayOverlap || !$0.isRunning) })
             await ChangeSignal().wait { false }
@@ -53,17 +56,21 @@ private final class Job: Sendable {
     }
 }
 
-private func withStandardCluster(
-    _ count: Int, isolationTimeout: Duration = .seconds(30), _ body: (TestCluster) async throws -> Void
-) async throws {
+private func withStandardCluster(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
     try await withTestCluster(
-        count, configure: { ($0.failureDetection, $0.isolationTimeout) = (.standard, isolationTimeout) },
+        count, configure: { ($0.failureDetection, $0.isolationTimeout) = (.standard, .seconds(30)) },
         prepare: { _ = $0.singleton("job") {} }, body)
 }
 
 /// Returns a peer that does or does not own the key of the lease.
 private func peer(of cluster: TestCluster, ownsLease: Bool) throws -> CachePeer {
     let found = cluster.peers.first { $0.owns(Array("job".utf8), of: "peercache.singletons") == ownsLease }
+    return try #require(found)
+}
+
+/// Returns a name whose lease the peer owns.
+private func name(ownedBy peer: CachePeer) throws -> String {
+    let found = (0..<1000).map { "job \($0)" }.first { peer.owns(Array($0.utf8), of: "peercache.singletons") }
     return try #require(found)
 }
 
@@ -162,11 +169,11 @@ private func peer(of cluster: TestCluster, ownsLease: Bool) throws -> CachePeer 
     }
 
     /// The survivor with the higher ID has no majority, and the cluster does not serve it until `isolationTimeout` has passed.
-    @Test(arguments: [false, true], [false, true])
-    func workMovesWithin15SecondsAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, survivorWasHolder: Bool) async throws {
+    @Test(arguments: [false, true], [(0, 0), (0, 1), (1, 0), (1, 1)])
+    func workMovesWithin15SecondsAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, index: (holder: Int, owner: Int)) async throws {
         try await withStandardCluster(2) { cluster in
             let peers = cluster.peers.sorted { ($0.cluster.me < $1.cluster.me) == survivorHasLowerID }, survivor = peers[0]
-            let job = Job(mayOverlap: true), holder = peers[survivorWasHolder ? 0 : 1]
+            let job = Job(name: try name(ownedBy: peers[index.owner]), mayOverlap: true), holder = peers[index.holder]
             try await job.run(on: [holder]) { _ in
                 try await job.run(on: peers.filter { $0 !== holder }) { _ in
                     try await ClusterClock.sleep(for: .milliseconds(3010))
@@ -185,10 +192,10 @@ private func peer(of cluster: TestCluster, ownsLease: Bool) throws -> CachePeer 
     }
 
     @Test(arguments: [false, true], [Duration.seconds(7), .seconds(25)])
-    func twoPeersOverlapOnlyIfTheirPartitionIsLongAndIsolationTimeoutIsNotRaised(isRaised: Bool, length: Duration) async throws {
-        try await withStandardCluster(2, isolationTimeout: .seconds(isRaised ? 120 : 30)) { cluster in
-            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, overlaps = !isRaised && length > .seconds(11)
-            let job = Job(mayOverlap: overlaps)
+    func twoPeersOverlapOnlyInALongPartitionUnlessAMajorityIsRequired(requiresMajority: Bool, length: Duration) async throws {
+        try await withStandardCluster(2) { cluster in
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, overlaps = !requiresMajority && length > .seconds(11)
+            let job = Job(requiresMajority: requiresMajority, mayOverlap: overlaps)
             try await job.run(on: [peers[0]]) { _ in
                 try await job.run(on: [peers[1]]) { _ in
                     try await ClusterClock.sleep(for: .seconds(3))
@@ -205,24 +212,24 @@ private func peer(of cluster: TestCluster, ownsLease: Bool) throws -> CachePeer 
         }
     }
 
-    /// The lost instance is replaced before or after the survivor has started alone. The two must not both run the work.
-    @Test(arguments: [5, 20], 1...3) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int, attempt: Int) async throws {
+    /// The lost instance is replaced before or after the survivor has started alone. With six jobs, both are likely to own some leases.
+    @Test(arguments: [5, 20]) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int) async throws {
         try await withStandardCluster(2) { cluster in
-            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, job = Job(mayOverlap: true)
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, jobs = (0..<6).map { Job(name: "job \($0)") }
             let new = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[1].address)]))
-            _ = job.singleton(on: new)
-            try await job.run(on: [peers[1]]) { _ in
-                try peers[0].setLink(to: peers[1], isBlocked: true)
-                try peers[0].setLink(to: new, isBlocked: true)
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                defer { group.cancelAll() }
+                let replacements = jobs.map { $0.singleton(on: new) }
+                for job in jobs { group.addTask { try await job.singleton(on: peers[1]).run() } }
+                for job in jobs { try await job.start(1) }
+                for peer in [peers[1], new] { try peers[0].setLink(to: peer, isBlocked: true) }
                 try await ClusterClock.sleep(for: .seconds(seconds))
                 try await new.start()
-                try await job.run(on: [new]) { _ in
-                    var counts: [Int] = []
-                    for _ in 0..<40 {
-                        try await ClusterClock.sleep(for: .seconds(1))
-                        counts.append(job.running.count)
-                    }
-                    #expect(counts.count { $0 > 1 } <= 1 && counts.dropFirst(10).allSatisfy { $0 == 1 }, "\(counts)")
+                for singleton in replacements { group.addTask { try await singleton.run() } }
+                try await ClusterClock.sleep(for: .seconds(9.5))
+                for _ in 0..<45 {
+                    #expect(jobs.allSatisfy { $0.running.count == 1 })
+                    try await ClusterClock.sleep(for: .seconds(1))
                 }
             }
             await new.stop()

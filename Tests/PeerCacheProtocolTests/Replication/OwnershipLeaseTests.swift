@@ -69,17 +69,17 @@ import PeerCacheTestTraits
         #expect(lease.status == .held && lease.generation > generation)
     }
 
-    @Test(arguments: [false, true]) func silenceOfALostPartnerExcludesPauses(isSuspended: Bool) {
+    @Test(arguments: [false, true]) func timeWithoutAPartnerExcludesPauses(isSuspended: Bool) {
         var lease = joined(2, of: 2)
         renew(&lease, by: [1], during: 1...2)
         #expect(lease.lostPartner(now: 2 * Self.second) == nil)
         renew(&lease, by: [], during: 3...7)
-        #expect(lease.lostPartner(now: 7 * Self.second)?.silence == 5 * Self.second)
+        #expect(lease.lostPartner(now: 7 * Self.second)?.unresponsiveFor == 5 * Self.second)
         let resumedAt = (isSuspended ? 8 : 30) * Self.second
         if isSuspended { lease.discardRenewals(suspendedFor: 20 * Self.second, now: resumedAt) }
-        #expect(lease.lostPartner(now: resumedAt)?.silence == 0)
+        #expect(lease.lostPartner(now: resumedAt)?.unresponsiveFor == 0)
         lease.tick(now: resumedAt)
-        #expect(lease.lostPartner(now: resumedAt + Self.second)?.silence == Self.second)
+        #expect(lease.lostPartner(now: resumedAt + Self.second)?.unresponsiveFor == Self.second)
     }
 
     @Test func minorityContinuesOnlyAfterIsolationTimeout() {
