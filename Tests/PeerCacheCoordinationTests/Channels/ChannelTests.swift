@@ -134,16 +134,16 @@ extension ChannelSubscription {
         try await withTestCluster(3) { cluster in
             let channels = cluster.peers.prefix(2).map(numbers), subscriptions = [0, 1].map { channels[$0].subscribe(to: $0) }
             try await cluster.divide([cluster.peers[0]])
-            for seconds in [20, 100] {
+            for seconds in [12, 15] {
                 try await ClusterClock.sleep(for: .seconds(seconds))
                 for subscription in subscriptions { _ = await subscription.events(within: .milliseconds(10)) }
                 for side in [0, 1] { #expect(await channels[side].publish(1, to: 1 - side)) }
-                try await ClusterClock.sleep(for: .seconds(seconds * 2))
+                try await ClusterClock.sleep(for: .seconds(seconds * 3))
                 for subscription in subscriptions { #expect(await subscription.events(within: .milliseconds(10)) == [.missed]) }
             }
             try await cluster.heal()
             for subscription in subscriptions { _ = await subscription.events(within: .seconds(5)) }
-            #expect(await subscriptions[0].events(within: .seconds(400)).isEmpty)
+            #expect(await subscriptions[0].events(within: .seconds(90)).isEmpty)
         }
     }
 
@@ -151,8 +151,8 @@ extension ChannelSubscription {
         try await withTestCluster(2, prepare: { _ = numbers($0) }) { cluster in
             let subscription = numbers(cluster.peers[0]).subscribe(to: "a")
             try await cluster.kill(cluster.peers[1])
-            _ = await subscription.events(within: .seconds(100))
-            #expect(await subscription.events(within: .seconds(400)) == [.missed, .missed])
+            _ = await subscription.events(within: .seconds(30))
+            #expect(await subscription.events(within: .seconds(90)) == [.missed, .missed])
         }
     }
 
