@@ -72,13 +72,13 @@ package final class InputRecorder: Sendable {
         }
     }
 
-    /// Limits the TTL to that of the key's cached absence, if it has one. A read that cannot load is not told about cached absences, so
-    /// this asks the key's owner.
+    /// Limits the TTL to that of the key's cached absence, if it has one. A read that cannot load does not receive that TTL, so this
+    /// asks the key's owner.
     func limitToCachedAbsence(of key: HashedKey, in cache: UntypedCache) async {
         let cluster = cache.cluster
         guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else { return distrust() }
         if owner == cluster.me { return limitToLocalAbsence(of: key, in: cache) }
-        let message = cache.message(.getFromReplica(allowsExpired: false), key: key.bytes)
+        let message = cache.message(.fetch(allowsExpired: false, onlyIfSmall: true), key: key.bytes)
         guard case .absent(_, _, let ttl) = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
         else { return distrust() }
         limitTTL(to: ttl.map(Duration.init(milliseconds:)))

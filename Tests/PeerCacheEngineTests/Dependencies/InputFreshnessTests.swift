@@ -59,7 +59,7 @@ import Testing
         }
     }
 
-    /// A peer in a minority hears of no invalidation, so any load that is already running may have read an old row.
+    /// A peer in a minority receives no invalidations, so any load that is already running may have read an old row.
     @Test(arguments: [false, true]) func isolatedPeerDoesNotShareALoadThatBeganBeforeTheRead(startsWithInput: Bool) async throws {
         let make = { @Sendable [rows] (peer: CachePeer) in
             let products = peer.cache("products", key: Int.self, value: String.self) { id in
