@@ -14,16 +14,15 @@ struct LeaseWatcher {
     /// How far a test had advanced the clock when the holder was last a member.
     private var advancedWhilePresent: Int64 = 0
     /// Whether this instance may be the replacement for one of two instances. The survivor may then be running without a stored lease.
-    private var mayHaveSurvivor: Bool?
+    var mayHaveSurvivor: Bool?
     /// The time since which the key's owner has served every update of this instance.
     private var servedSince: Int64?
 
     /// Takes note of the stored record, and returns whether this instance may replace it.
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
         let now = ClusterClock.monotonicNanoseconds, advanced = cluster.clock.advancedNanoseconds
-        if mayHaveSurvivor == nil { mayHaveSurvivor = cluster.hasLostMember }
         // A record that changes has a holder that can store it.
-        if let stored, stored.isReleased || record != nil && stored != record { mayHaveSurvivor = false }
+        if stored != nil, record != nil, stored != record { mayHaveSurvivor = false }
         if stored != record {
             // If the record has disappeared, it was lost or evicted. Its holder may still be running, and will then write it again.
             if let stored { holder = stored.isReleased || stored.claimant == claimant ? nil : stored.peer }
@@ -37,8 +36,8 @@ struct LeaseWatcher {
     }
 
     /// Returns whether a survivor has had time to store its lease or to cancel its work. Call this inside the update.
-    mutating func hasWaitedForSurvivor() -> Bool {
-        let now = ClusterClock.monotonicNanoseconds, since = servedSince ?? now
+    mutating func hasWaitedForSurvivor(in cluster: Cluster) -> Bool {
+        let now = ClusterClock.monotonicNanoseconds + cluster.clock.advancedNanoseconds, since = servedSince ?? now
         servedSince = since
         return mayHaveSurvivor != true || now - since >= SingletonLease.takeoverNanoseconds
     }
@@ -47,7 +46,11 @@ struct LeaseWatcher {
 }
 
 extension Cluster {
-    fileprivate var hasLostMember: Bool { routing.view?.members.contains { $0.status == .suspect || $0.cause == .silent } ?? false }
+    /// Whether a member is suspected, or was declared dead for not responding within `duration`.
+    func hasLostMember(within duration: Duration) -> Bool {
+        let start = now.clock - min(now.clock, UInt64(duration.millisecondsRoundedUp) << 16)
+        return routing.view?.members.contains { $0.status == .suspect || $0.cause == .silent && $0.since > start } ?? false
+    }
 
     fileprivate func hasMember(_ id: String) -> Bool {
         routing.view?.members.contains { $0.status.isPresent && $0.record.id.description == id } ?? false

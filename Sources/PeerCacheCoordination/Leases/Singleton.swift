@@ -77,11 +77,14 @@ public struct Singleton: Service, Sendable {
         do {
             // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
             // begin before the cluster has replaced that owner.
-            guard watcher.mayAcquire(try await records.get(name), in: cluster) else { return nil }
+            let polled = try await records.get(name), recently = peer.engine.replicator.lease.isolationTimeout + .seconds(30)
+            watcher.mayHaveSurvivor = watcher.mayHaveSurvivor ?? (!requiresMajority && cluster.hasLostMember(within: recently))
+            guard watcher.mayAcquire(polled, in: cluster) || watcher.mayHaveSurvivor == true else { return nil }
             let requestedAt = ClusterClock.continuousNanoseconds
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
-                guard watcher.mayAcquire(record, in: cluster), watcher.hasWaitedForSurvivor() else { return .keep(nil) }
+                let isFree = watcher.mayAcquire(record, in: cluster)
+                guard watcher.hasWaitedForSurvivor(in: cluster), isFree else { return .keep(nil) }
                 let new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: cluster.fencingToken(above: record))
                 mayHaveWritten = true
                 return .write(new, SingletonLease(token: new.token, requestedAt: requestedAt))

@@ -10,7 +10,7 @@ package final class LeaseKeeper: Sendable {
     private let state: Lock<State>
     let duration: Duration
     private let writeDuration: Duration
-    private let isolationTimeout: Duration
+    package let isolationTimeout: Duration
     /// `validUntil` is when reads must stop, and `writableUntil` is when writes must stop. Both are in monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
     private let writableUntil = Atomic<UInt64>(0)

@@ -212,10 +212,10 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         }
     }
 
-    /// The lost instance is replaced before or after the survivor has started alone. With six jobs, both are likely to own some leases.
+    /// The lost instance is replaced before or after the survivor has started alone. Each of them is likely to own some leases.
     @Test(arguments: [5, 20]) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int) async throws {
         try await withStandardCluster(2) { cluster in
-            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, jobs = (0..<6).map { Job(name: "job \($0)") }
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, jobs = (0..<10).map { Job(name: "job \($0)") }
             let new = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[1].address)]))
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
@@ -233,6 +233,18 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                 }
             }
             await new.stop()
+        }
+    }
+
+    @Test(arguments: [false, true]) func newSingletonWaitsOnlyAfterARecentLoss(isRecent: Bool) async throws {
+        try await withStandardCluster(3) { cluster in
+            let peers = cluster.peers
+            for peer in peers.dropFirst() { try peers[0].setLink(to: peer, isBlocked: true) }
+            try await ClusterClock.sleep(for: .seconds(isRecent ? 15 : 80))
+            let start = ClusterClock.monotonicNanoseconds
+            try await Job().run(on: [peers[1]]) { _ in
+                #expect((isRecent ? .seconds(11) ..< .seconds(12) : Duration.zero ..< .seconds(1)).contains(elapsed(since: start)))
+            }
         }
     }
 
