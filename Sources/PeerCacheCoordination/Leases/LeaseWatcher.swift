@@ -13,7 +13,7 @@ struct LeaseWatcher {
     private var changedAt: Int64 = 0
     /// How far a test had advanced the clock when the holder was last a member.
     private var advancedWhilePresent: Int64 = 0
-    /// Whether this instance may be the replacement for one of two instances. The survivor may then be running without a stored lease.
+    /// Whether the survivor of a two-instance cluster may be running the work without a stored lease. It is nil before the first read.
     var mayHaveSurvivor: Bool?
     /// The time since which the key's owner has served every update of this instance.
     private var servedSince: Int64?
@@ -21,7 +21,7 @@ struct LeaseWatcher {
     /// Takes note of the stored record, and returns whether this instance may replace it.
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
         let now = ClusterClock.monotonicNanoseconds, advanced = cluster.clock.advancedNanoseconds
-        // A record that changes has a holder that can store it.
+        // If the record has changed, leases are being stored again, so no instance runs without a stored lease.
         if stored != nil, record != nil, stored != record { mayHaveSurvivor = false }
         if stored != record {
             // If the record has disappeared, it was lost or evicted. Its holder may still be running, and will then write it again.
