@@ -16,6 +16,11 @@ extension ByteStore {
         withShard(of: id, key) { $0.lastRemoval(id, $1, now: now) }
     }
 
+    /// Records that a large value, which another peer has announced in a transfer batch, will not be stored.
+    package func recordFailedTransfer(of id: KeyID, now: Tick) {
+        shard(of: id).pointee.withLock { $0.recordRejection(hash: UInt32(truncatingIfNeeded: id.hash >> 32), now: now) }
+    }
+
     /// Estimates how the number of hits would change if the memory limit were halved or doubled.
     /// - Parameter memory: The current statistics of this store.
     package func missRatioEstimate(_ memory: StoreStatistics) -> MissRatioEstimate {
@@ -95,11 +100,15 @@ extension Shard {
     /// Records that a watermark has rejected a value. A loaded value does not count, because it can be loaded again.
     mutating func recordRejection(of request: WriteRequest) {
         guard case .value(_, _, .explicit) = request.content else { return }
+        recordRejection(hash: request.hash, now: now)
+    }
+
+    mutating func recordRejection(hash: UInt32, now: Tick) {
         counts.droppedValues.increment(.notStored)
         // If the key's own removal raised the watermark, that removal is the better explanation.
-        let earlier = order.removalCauses.last(request.hash)?.cause
+        let earlier = order.removalCauses.last(hash)?.cause
         if earlier == nil || earlier == .released {
-            order.removalCauses.insert(request.hash, .notStored, now: now)
+            order.removalCauses.insert(hash, .notStored, now: now)
         }
     }
 

@@ -33,7 +33,8 @@ extension Replicator {
     package var slotExchange: SlotExchange {
         let caches = caches.all.map {
             SlotExchange.Cache(
-                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, quorumSizes: $0.quorumSizes, isReloadable: $0.isReloadable,
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, ackedBy: $0.options.ackedBy, quorumSizes: $0.quorumSizes,
+                isReloadable: $0.isReloadable,
                 secret: $0.secret)
         }
         let routing = cluster.routing
@@ -80,7 +81,7 @@ extension Replicator {
         return (result, isComplete)
     }
 
-    /// Fetches a value that was too large for a transfer batch. If the fetch fails, this drops any older value from the local store.
+    /// Fetches a value that was too large for a transfer batch. If the other peer lacks it, this drops any older local value.
     /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
     private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
         let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
@@ -98,6 +99,10 @@ extension Replicator {
             cache.applyReplicated(found, as: hashedKey, ttl: ttl)
             return found.bytes.readableBytes
         }
+        // The other peer may have crashed before it acknowledged this value, so keep the older one. The caller retries otherwise.
+        if case .unknown = fetched, cache.quorumSizes == nil {
+            return nil
+        }
         // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the other peer did not respond,
         // keep the watermark just below the value's stamp, so that the value itself can still be stored later.
         let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
@@ -107,6 +112,7 @@ extension Replicator {
             _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
         }
         if case .unknown = fetched { return nil }
+        store.recordFailedTransfer(of: cache.id(hash), now: cluster.clock.tick())
         return 0
     }
 
@@ -159,11 +165,16 @@ extension Replicator {
         guard allSent else { return .none }
         cluster.counters.add(.bucketsRepaired)
         var bytes = result.bytes
+        var isComplete = true
         for deferred in result.deferred {
-            bytes += await fetch(deferred, from: other) ?? 0
+            if let fetchedBytes = await fetch(deferred, from: other) {
+                bytes += fetchedBytes
+            } else {
+                isComplete = false
+            }
             coherence.repaired(slot)
         }
-        return .repaired(bytes: bytes)
+        return isComplete ? .repaired(bytes: bytes) : .none
     }
 }
 

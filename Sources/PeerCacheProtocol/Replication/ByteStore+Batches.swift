@@ -10,6 +10,8 @@ package struct BatchContext {
     /// Whether the sender's data is authoritative for the cache. If it is not, this peer ignores the sender's watermarks, and keeps local
     /// entries that the sender lacks.
     package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
+    /// Whether a stale sender may contribute to the cache.
+    package var isCovered: (CacheIndex, StaleCoverage) -> Bool = { _, _ in false }
     package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
     /// Returns `false` for a stamp that is too far in the future.
     package var accepts: (Stamp) -> Bool
@@ -204,6 +206,8 @@ extension ByteStore {
         if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: version) {
             let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
             result.deferred.append(.init(key: key, stamp: entry.stamp, version: version, ttlMilliseconds: entry.ttlMilliseconds))
+        } else if entryInfo(id, entry.key.bytes) == nil {
+            recordFailedTransfer(of: id, now: context.now)
         }
     }
 

@@ -38,6 +38,13 @@ extension ByteStore {
             }
             guard mode.isReplacement else {
                 merge(entries, mode, isReloadable, context, &result)
+                if case .mergeStale(_, let coverage) = mode, case .replicas = coverage {
+                    // No copy has every write. The sender may have confirmed one alone, and then dropped it.
+                    let coveredWatermark = { (cache: CacheIndex) in context.isCovered(cache, coverage) ? watermark(cache) : Stamp.zero }
+                    let listedKeys = Set(entries.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
+                    dropStaleEntries(bucket.index, now: context.now, except: listedKeys, below: coveredWatermark)
+                    result.watermarks.append(.init(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: coveredWatermark))
+                }
                 if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, watermark: watermark, context) }
                 return
             }
@@ -79,6 +86,7 @@ extension ByteStore {
         for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
             if entry.kind != .tombstone {
                 if case .mergeRemovals = mode { continue }
+                if case .mergeStale(_, let coverage) = mode, !context.isCovered(id.cache, coverage) { continue }
                 if case .mergeDiverged(let since) = mode {
                     guard entry.stamp.clock >= since else { continue }
                     if !isVersioned(id.cache), let local = entryInfo(id, entry.key.bytes) {
@@ -146,7 +154,16 @@ extension ByteStore {
         guard !local.isEmpty else { return [] }
         let slot = Slot(containing: bucket)
         var sourceEntries: [OwnedKey: Stamp] = [:]  // Used only for lookups.
-        for (entry, id) in entries { sourceEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = entry.stamp }
+        // A value stays until its large successor has been fetched. The sender may crash before that, without having acknowledged it.
+        var awaitingSuccessor: Set<OwnedKey> = []  // Used only for lookups.
+        for (entry, id) in entries {
+            let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
+            sourceEntries[key] = entry.stamp
+            guard entry.kind == .deferred else { continue }
+            if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: sourceVersion(entry.value, id.cache)) {
+                awaitingSuccessor.insert(key)
+            }
+        }
 
         var tombstones: [LocalEntry] = []
         for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
@@ -161,10 +178,10 @@ extension ByteStore {
             }
             let shouldKeep =
                 switch mode {
-                case .replace(let since): entry.stamp.clock >= since && isPossiblyCurrent
+                case .replace(let since): (entry.stamp.clock >= since && isPossiblyCurrent) || awaitingSuccessor.contains(entry.key)
                 case .replaceDiverged(let since):
                     entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache) || isVersioned(cache))
-                case .merge, .mergeDiverged, .mergeRemovals: true
+                case .merge, .mergeStale, .mergeDiverged, .mergeRemovals: true
                 }
             if !shouldKeep {
                 discard(entry)

@@ -30,7 +30,10 @@ extension ReplicaMachine {
             }
             // The slot is moving away from another peer, which may have accepted writes that this peer's copy lacks.
             if hasNewOwner, oldRank != 0 { states[slot].copy?.isLastOwner = false }
-            if wasOwnerlessTooLong, hadCopy { states[slot].copy?.isStale = true }
+            if wasOwnerlessTooLong, hadCopy {
+                states[slot].copy?.isStale = true
+                states[slot].copy?.isComplete = false
+            }
             let gainsCaches =
                 oldRank < maxCopiesBefore ? newRank < oldRank && hasCaches(between: newRank, and: oldRank) : newRank < maxCopies
             if gainsCaches || next.isEmpty { states[slot].needsTransfer = true }

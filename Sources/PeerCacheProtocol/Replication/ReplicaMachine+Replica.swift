@@ -112,6 +112,10 @@ extension ReplicaMachine {
             // If this peer was the slot's last owner, only the new owner can have newer writes. Ignore reports from any other peer.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
+            if reporter == me {
+                // This peer was declared dead, so other peers have confirmed writes in its place.
+                states[slot].copy?.isComplete = false
+            }
             states[slot].needsTransfer = true
             if states[slot].rank == 0 { affectsTakeover = true } else { replicated.append(slot) }
         }

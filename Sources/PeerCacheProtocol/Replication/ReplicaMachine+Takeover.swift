@@ -124,8 +124,24 @@ extension ReplicaMachine {
                     takingOver: own, as: me, others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
                     origin: origin, clock: now.hlc, startTimes: placement.members.map(\.started))
             plans[key] = plan
-            if plan.discardsOwnCopy { effects.append(.store(slot, .release(rank: .max))) }
+            prepareOwnCopy(of: slot, for: plan, &effects)
             start(plan, for: slot, &effects)
+        }
+    }
+
+    /// Discards what a stale copy may not contribute. The plan can be interrupted, so this also describes the copy for the next plan.
+    private mutating func prepareOwnCopy(of slot: Slot, for plan: TransferPlan, _ effects: inout [Effect]) {
+        for step in plan.steps {
+            if case .mergeStale(_, .replicas) = step.mode {
+                states[slot].copy?.isStale = true
+            }
+        }
+        guard let coverage = plan.ownCoverage else { return }
+        effects.append(.store(slot, .keepOnly(coverage)))
+        switch coverage {
+        case .nothing: states[slot].copy?.isComplete = false
+        case .base(let rank): states[slot].copy?.rank = rank
+        case .replicas: break
         }
     }
 }

@@ -91,6 +91,8 @@ extension ReplicaMachine {
         case endReplacement
         /// Discard the entries of caches that have at most `rank` copies.
         case release(rank: Int)
+        /// Discard the entries of the caches that the coverage does not include.
+        case keepOnly(StaleCoverage)
         /// Discard all entries and stop accepting new ones.
         case discard
     }
@@ -98,7 +100,7 @@ extension ReplicaMachine {
 
 extension ByteStore {
     /// Carries out a ``ReplicaMachine/StoreChange``. After `discard`, the driver also frees the slot unless a strict cache still uses it.
-    package func apply(_ change: ReplicaMachine.StoreChange, to slot: Slot, caches: [(index: CacheIndex, copies: Int)]) {
+    package func apply(_ change: ReplicaMachine.StoreChange, to slot: Slot, caches: [(index: CacheIndex, copies: Int, ackedBy: Int)]) {
         func affects(_ cache: CacheIndex, rank: Int = .max) -> Bool { caches.contains { $0.index == cache && $0.copies <= rank } }
         switch change {
         case .adopt: adopt(slot)
@@ -107,6 +109,9 @@ extension ByteStore {
             beginTransfer(slot, caches.map(\.index))
         case .endReplacement: endTransfer(slot) { affects($0) }
         case .release(let rank): release(slot) { affects($0, rank: rank) }
+        case .keepOnly(let coverage):
+            let uncovered = caches.filter { !coverage.includesCache(copies: $0.copies, ackedBy: $0.ackedBy) }
+            release(slot) { cache in uncovered.contains { $0.index == cache } }
         case .discard: release(slot) { affects($0) }
         }
     }

@@ -10,14 +10,18 @@ package struct SlotExchange {
         package let index: CacheIndex
         let name: [UInt8]
         let copies: Int
+        let ackedBy: Int
         /// The quorum sizes, or `nil` for a primary-backup cache.
         let quorumSizes: QuorumSizes?
         let isReloadable: Bool
         let secret: HashSecret
 
-        package init(index: CacheIndex, name: [UInt8], copies: Int, quorumSizes: QuorumSizes? = nil, isReloadable: Bool, secret: HashSecret)
-        {
+        package init(
+            index: CacheIndex, name: [UInt8], copies: Int, ackedBy: Int = 1, quorumSizes: QuorumSizes? = nil, isReloadable: Bool,
+            secret: HashSecret
+        ) {
             (self.index, self.name, self.copies) = (index, name, copies)
+            self.ackedBy = ackedBy
             (self.quorumSizes, self.isReloadable, self.secret) = (quorumSizes, isReloadable, secret)
         }
     }
@@ -80,11 +84,16 @@ package struct SlotExchange {
 
     /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its quorum sizes.
     private func context(_ sizes: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
-        BatchContext(
+        var context = BatchContext(
             cache: { byName[Array($0)] },
             isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == sizes) && isReplica(ownIndex, cache, slot) },
             isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == sizes } ?? false },
             hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, evictsUnknownCaches: sizes != nil)
+        context.isCovered = { index, coverage in
+            guard let cache = byIndex[index] else { return false }
+            return coverage.includesCache(copies: cache.copies, ackedBy: cache.ackedBy)
+        }
+        return context
     }
 
     // MARK: Anti-entropy

@@ -8,6 +8,8 @@ package enum BatchMode: Hashable, Sendable {
     case replaceDiverged(since: UInt64)
     /// The batch adds the writes made at or after the time `since`. The local copy may have missed them when the owner crashed.
     case merge(since: UInt64)
+    /// Like `merge`, but the batch comes from a stale copy, and applies only to the caches that the coverage includes.
+    case mergeStale(since: UInt64, StaleCoverage)
     /// The batch comes from a copy that has diverged. A separate group of peers began writing to that copy at the time `since`. Earlier
     /// removals in the batch are applied too, because that group may have acknowledged them before it noticed the partition.
     case mergeDiverged(since: UInt64)
@@ -15,19 +17,24 @@ package enum BatchMode: Hashable, Sendable {
     case mergeRemovals
 
     /// The sender of the batch may leave out entries that are older than this clock reading.
-    package var oldestNeeded: UInt64 { if case .merge(let since) = self { since } else { 0 } }
+    package var oldestNeeded: UInt64 {
+        switch self {
+        case .merge(let since), .mergeStale(let since, _): since
+        case .replace, .replaceDiverged, .mergeDiverged, .mergeRemovals: 0
+        }
+    }
 
     package var isDiverged: Bool {
         switch self {
         case .replaceDiverged, .mergeDiverged, .mergeRemovals: true
-        case .replace, .merge: false
+        case .replace, .merge, .mergeStale: false
         }
     }
 
     package var isReplacement: Bool {
         switch self {
         case .replace, .replaceDiverged: true
-        case .merge, .mergeDiverged, .mergeRemovals: false
+        case .merge, .mergeStale, .mergeDiverged, .mergeRemovals: false
         }
     }
 }
@@ -43,8 +50,8 @@ package struct TransferPlan: Hashable, Sendable {
 
     /// The steps in the order in which they run. Only the first one can be a replacement.
     package var steps: [Step] = []
-    /// Whether the local entries must be discarded, because the local copy is stale and no member has a better copy.
-    package var discardsOwnCopy = false
+    /// The caches whose local entries may be kept, or `nil` for all. It is set only if the local copy is stale.
+    package var ownCoverage: StaleCoverage?
     /// The description of the local copy after the last step.
     package var result: SlotCopy
 }
@@ -69,7 +76,7 @@ extension TransferPlan {
             all[index].copy.isStale = true
         }
         let own = all[all.count - 1].copy
-        all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty }
+        all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty && $0.copy.term == 0 }
 
         let established = all.lazy.filter { !$0.copy.isStale }.map(\.copy.origin).min() ?? origin
         let base = Self.best(of: all.filter { $0.copy.origin == established })
@@ -92,14 +99,33 @@ extension TransferPlan {
                 }
             steps.append(Step(base.peer, mode))
         }
-        discardsOwnCopy = base == nil && own.isStale
+        let coverage: StaleCoverage
+        if let base {
+            coverage = .base(rank: base.copy.rank)
+        } else {
+            let staleCopies = all.map(\.copy).filter(\.isStale)
+            coverage = StaleCoverage(of: staleCopies, origin: established, term: latestTerm)
+        }
+
+        /// Whether the copy may have missed writes to a cache that the base lacks.
+        func needsCoverage(_ copy: SlotCopy) -> Bool {
+            guard let base else { return copy.isStale }
+            return copy.isStale && copy.origin == established && copy.rank < base.copy.rank
+        }
+        if needsCoverage(own) {
+            ownCoverage = coverage
+        }
 
         let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let stepsForBase = steps.count
-        for (peer, copy) in rest where !isOrderly && divergence(of: copy) == nil && (base != nil || !copy.isStale) {
+        let contributors = rest.filter { !isOrderly && divergence(of: $0.copy) == nil }
+        for (peer, copy) in contributors where !needsCoverage(copy) {
             // Replace an empty local copy instead of merging into it. In a merge, the batch's watermarks could reject its own entries.
             let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
             steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
+        }
+        for (peer, copy) in contributors where needsCoverage(copy) && coverage != .nothing {
+            steps.append(Step(peer, .mergeStale(since: baseTerm, coverage)))
         }
         // Merge the copies of former owners first, because they have the newest values. Later merges do not overwrite those values.
         for isLastOwner in [true, false] {

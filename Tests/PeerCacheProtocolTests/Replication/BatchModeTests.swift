@@ -28,7 +28,7 @@ import Testing
     private func transfer(
         _ mode: BatchMode, isReloadable: Bool = false, now: Tick = StoreFixture.now, meanwhile: () -> Void = {}, fetch: () -> Void = {}
     ) throws {
-        let request = PullRequest(slots: [source.slot], bucket: 0), caches = [(index: target.cache, copies: 2)]
+        let request = PullRequest(slots: [source.slot], bucket: 0), caches = [(index: target.cache, copies: 2, ackedBy: 1)]
         if mode.isReplacement { target.store.apply(.beginReplacement, to: target.slot, caches: caches) }
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
         meanwhile()
@@ -77,6 +77,13 @@ import Testing
             }
         }
         #expect(keys.allSatisfy { target.storedInfo($0) == nil })
+    }
+
+    @Test func valueStaysUntilItsLargeSuccessorHasBeenFetched() throws {
+        target.apply(key, stamp(5))
+        source.apply(key, stamp(20), bytes: 20_000)
+        try transfer(.replace(keepingSince: stamp(100).clock))
+        #expect(target.storedInfo(key)?.stamp == stamp(5))
     }
 
     @Test func tombstoneStaysWhileDeferredValuesAreFetched() throws {

@@ -73,8 +73,35 @@ import PeerCacheTestTraits
 
     @Test func staleCopyIsNeverBase() {
         #expect(plan(replica(rank: 1, isStale: true), replica(rank: 2)).steps == [.init(a, .replace(keepingSince: 100))])
-        let alone = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true))
-        #expect(alone.steps.isEmpty && alone.discardsOwnCopy)
+        let alone = plan(replica(rank: 1, isStale: true))
+        #expect(alone.steps.isEmpty)
+        #expect(alone.ownCoverage == .nothing)
+    }
+
+    @Test func staleCopyContributesOnlyToCachesOfTheBase() {
+        let stale = replica(rank: 1, isStale: true)
+        #expect(plan(stale, replica(rank: 2)).ownCoverage == .base(rank: 2))
+        #expect(plan(replica(rank: 2), stale).steps == [.init(a, .mergeStale(since: 100, .base(rank: 2)))])
+    }
+
+    @Test func staleReplicasOfTheLastOwnerAreMerged() {
+        let coverage = StaleCoverage.replicas(ranks: [1, 2])
+        let merging = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true))
+        #expect(merging.ownCoverage == coverage)
+        #expect(merging.steps == [.init(a, .mergeStale(since: 0, coverage))])
+        #expect(coverage.includesCache(copies: 3, ackedBy: 2))
+        #expect(!coverage.includesCache(copies: 3, ackedBy: 1))
+        #expect(!coverage.includesCache(copies: 4, ackedBy: 2))
+    }
+
+    @Test func staleCopiesAreDiscardedIfAnotherPeerMayHaveConfirmedAWrite() {
+        var returned = replica(rank: 2, isStale: true)
+        returned.isComplete = false
+        for other in [returned, replica(rank: 2, term: 50, isStale: true), replica(rank: 1, isStale: true)] {
+            let discarding = plan(replica(rank: 1, isStale: true), other)
+            #expect(discarding.steps.isEmpty)
+            #expect(discarding.ownCoverage == .nothing)
+        }
     }
 
     @Test func establishedGroupWinsOverLaterTerm() {

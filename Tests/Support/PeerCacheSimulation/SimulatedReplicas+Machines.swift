@@ -14,10 +14,12 @@ extension SimulatedReplicas {
 
     func isReloadable(cache: Int) -> Bool { scenario.sessions == 0 || cache < scenario.copies.count - 1 }
 
+    private func ackedBy(cache: Int) -> Int { isReloadable(cache: cache) ? scenario.ackedBy : 2 }
+
     private func exchange(_ index: Int) -> SlotExchange {
         let caches = scenario.copies.enumerated().map { cache, copies in
             SlotExchange.Cache(
-                index: CacheIndex(UInt16(cache)), name: Array("\(cache)".utf8), copies: copies,
+                index: CacheIndex(UInt16(cache)), name: Array("\(cache)".utf8), copies: copies, ackedBy: ackedBy(cache: cache),
                 isReloadable: isReloadable(cache: cache) || scenario.mutant == .mergeDropsEstablishedValues, secret: secret)
         }
         let peer = peers[index]
@@ -62,7 +64,7 @@ extension SimulatedReplicas {
     }
 
     private mutating func perform(_ effects: [ReplicaMachine.Effect], _ index: Int) {
-        let caches = scenario.copies.enumerated().map { (index: CacheIndex(UInt16($0)), copies: $1) }
+        let caches = scenario.copies.enumerated().map { (index: CacheIndex(UInt16($0)), copies: $1, ackedBy: ackedBy(cache: $0)) }
         var lostSlots: [Slot] = []
         for effect in effects {
             switch effect {
