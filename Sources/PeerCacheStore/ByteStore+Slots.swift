@@ -12,7 +12,7 @@ extension ByteStore {
     }
 
     /// Makes a slot writable so that it can receive entries of `caches` from another peer. This takes O(caches). These caches use
-    /// ``TransferWatermarks`` instead of the slot's watermarks until you call ``endTransfer(_:where:)`` or ``release(_:where:)``.
+    /// ``TransferWatermarks`` instead of the slot's watermarks until you call ``endTransfer(_:where:)`` or ``release(_:keepsTombstones:where:)``.
     package func beginTransfer(_ slot: Slot, _ caches: [CacheIndex]) {
         shard(ofSlot: slot.index)?.pointee.withLock { shard in
             shard.slots.adopt(slot.index)
@@ -32,8 +32,10 @@ extension ByteStore {
 
     /// Removes the entries of the matching caches from a slot. The store keeps the slot itself. Watermarks are not raised, because this
     /// peer no longer serves the removed entries. This takes O(entries in the slot) and holds the shard's lock throughout.
-    package func release(_ slot: Slot, where shouldRemove: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.discardEntries(slot.index) { shouldRemove(CacheIndex($0)) } }
+    package func release(_ slot: Slot, keepsTombstones: Bool = false, where shouldRemove: (CacheIndex) -> Bool) {
+        shard(ofSlot: slot.index)?.pointee.withLock {
+            $0.discardEntries(slot.index, keepsTombstones: keepsTombstones) { shouldRemove(CacheIndex($0)) }
+        }
     }
 
     /// Returns whether the store currently holds the slot, in O(1).

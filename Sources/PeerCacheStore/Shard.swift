@@ -162,11 +162,14 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     /// Removes the matching caches' entries from a slot without raising any watermarks.
-    mutating func discardEntries(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
+    mutating func discardEntries(_ slot: Int, keepsTombstones: Bool = false, where shouldRemove: (UInt16) -> Bool) {
         var cursor: UInt32? = UInt32(slot) << 18
         while let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { handles in
-                for handle in handles where shouldRemove(entries[handle].cache) { remove(handle, .released) }
+                for handle in handles where shouldRemove(entries[handle].cache) {
+                    if keepsTombstones, entries[handle].state.isTombstone { continue }
+                    remove(handle, .released)
+                }
             }
         }
         transferWatermarks.end(slot, where: shouldRemove)

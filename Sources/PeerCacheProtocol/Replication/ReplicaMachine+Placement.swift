@@ -32,7 +32,7 @@ extension ReplicaMachine {
             if hasNewOwner, oldRank != 0 { states[slot].copy?.isLastOwner = false }
             if wasOwnerlessTooLong, hadCopy {
                 states[slot].copy?.isStale = true
-                states[slot].copy?.isComplete = false
+                states[slot].copy?.wasReplicaThroughout = false
             }
             let gainsCaches =
                 oldRank < maxCopiesBefore ? newRank < oldRank && hasCaches(between: newRank, and: oldRank) : newRank < maxCopies

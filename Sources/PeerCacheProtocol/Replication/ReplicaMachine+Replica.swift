@@ -112,10 +112,9 @@ extension ReplicaMachine {
             // If this peer was the slot's last owner, only the new owner can have newer writes. Ignore reports from any other peer.
             if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
             states[slot].copy?.isStale = true
-            if reporter == me {
-                // This peer was declared dead, so other peers have confirmed writes in its place.
-                states[slot].copy?.isComplete = false
-            }
+            // A peer reports itself if it was declared dead. Other peers have then confirmed writes in its place.
+            let wasReplica = copy.isStale ? copy.wasReplicaThroughout : copy.isComplete
+            states[slot].copy?.wasReplicaThroughout = wasReplica && reporter != me
             states[slot].needsTransfer = true
             if states[slot].rank == 0 { affectsTakeover = true } else { replicated.append(slot) }
         }

@@ -136,11 +136,11 @@ extension ReplicaMachine {
                 states[slot].copy?.isStale = true
             }
         }
-        guard let coverage = plan.ownCoverage else { return }
+        guard let coverage = plan.ownCoverage, let own = states[slot].copy else { return }
         effects.append(.store(slot, .keepOnly(coverage)))
         switch coverage {
-        case .nothing: states[slot].copy?.isComplete = false
-        case .base(let rank): states[slot].copy?.rank = rank
+        case .nothing: states[slot].copy?.wasReplicaThroughout = false
+        case .base(let rank): states[slot].copy?.rank = max(own.rank, rank)
         case .replicas: break
         }
     }

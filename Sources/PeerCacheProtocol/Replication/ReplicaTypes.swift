@@ -91,7 +91,7 @@ extension ReplicaMachine {
         case endReplacement
         /// Discard the entries of caches that have at most `rank` copies.
         case release(rank: Int)
-        /// Discard the entries of the caches that the coverage does not include.
+        /// Discard the values of the caches that the coverage does not include. Their tombstones stay.
         case keepOnly(StaleCoverage)
         /// Discard all entries and stop accepting new ones.
         case discard
@@ -111,7 +111,7 @@ extension ByteStore {
         case .release(let rank): release(slot) { affects($0, rank: rank) }
         case .keepOnly(let coverage):
             let uncovered = caches.filter { !coverage.includesCache(copies: $0.copies, ackedBy: $0.ackedBy) }
-            release(slot) { cache in uncovered.contains { $0.index == cache } }
+            release(slot, keepsTombstones: true) { cache in uncovered.contains { $0.index == cache } }
         case .discard: release(slot) { affects($0) }
         }
     }

@@ -43,7 +43,9 @@ extension SlotReport {
         bytes.append(littleEndian: origin)
         bytes.append(littleEndian: UInt16(copies.count))
         for copy in copies {
-            for clock in [copy.origin, copy.term, copy.previousTerm] { bytes.append(littleEndian: clock) }
+            // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
+            let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
+            for clock in [copy.origin, copy.term, previousTerm] { bytes.append(littleEndian: clock) }
             let flags = [
                 copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
                 copy.isCatchingUp,
@@ -73,6 +75,7 @@ extension SlotReport {
             (copy.isComplete, copy.isStale, copy.isLastOwner) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
             (copy.isEmpty, copy.isServing, copy.hasLaggingReplica) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
             (copy.isDormant, copy.isCatchingUp) = (flags & 64 != 0, flags & 128 != 0)
+            copy.wasReplicaThroughout = copy.isStale && copy.isComplete && copy.previousTerm == copy.term
             copies.append(copy)
         }
         if end < bytes.count { positions = [UInt16](repeating: 0, count: Slot.count) }

@@ -18,6 +18,8 @@ package struct SlotCopy: Hashable, Sendable {
     package var isComplete = false
     /// The copy is known to have missed writes.
     package var isStale = false
+    /// The copy is stale only because single writes did not reach it. No other peer has taken its place as a replica.
+    package var wasReplicaThroughout = false
     /// This peer was the owner during ``term``, and the slot has changed owners at most one time after that.
     package var isLastOwner = false
     /// This peer was paused for a long time in a two-peer cluster. The other peer may have continued alone during the pause.

@@ -76,7 +76,7 @@ extension TransferPlan {
             all[index].copy.isStale = true
         }
         let own = all[all.count - 1].copy
-        all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty && $0.copy.term == 0 }
+        all.removeAll { !$0.copy.isComplete && $0.copy.isEmpty }
 
         let established = all.lazy.filter { !$0.copy.isStale }.map(\.copy.origin).min() ?? origin
         let base = Self.best(of: all.filter { $0.copy.origin == established })
@@ -107,24 +107,21 @@ extension TransferPlan {
             coverage = StaleCoverage(of: staleCopies, origin: established, term: latestTerm)
         }
 
-        /// Whether the copy may have missed writes to a cache that the base lacks.
-        func needsCoverage(_ copy: SlotCopy) -> Bool {
-            guard let base else { return copy.isStale }
-            return copy.isStale && copy.origin == established && copy.rank < base.copy.rank
-        }
-        if needsCoverage(own) {
+        // A stale copy from another group needs no coverage if there is a base, because the base replaces all its values.
+        if own.isStale, base == nil || own.origin == established {
             ownCoverage = coverage
         }
 
         let rest = all.filter { $0.peer != me && $0.peer != base?.peer && !$0.copy.isEmpty }
         let stepsForBase = steps.count
         let contributors = rest.filter { !isOrderly && divergence(of: $0.copy) == nil }
-        for (peer, copy) in contributors where !needsCoverage(copy) {
+        for (peer, copy) in contributors where !copy.isStale {
             // Replace an empty local copy instead of merging into it. In a merge, the batch's watermarks could reject its own entries.
-            let isFirstCopy = base == nil && steps.isEmpty && (own.isEmpty || own.isStale)
+            let isFirstCopy = coverage == .nothing && steps.isEmpty && (own.isEmpty || own.isStale)
             steps.append(Step(peer, isFirstCopy ? .replace(keepingSince: 0) : .merge(since: baseTerm)))
         }
-        for (peer, copy) in contributors where needsCoverage(copy) && coverage != .nothing {
+        // Without a base, the watermarks of incomplete copies count too, because such a copy may have confirmed a write.
+        for (peer, copy) in contributors where coverage != .nothing && (copy.isStale || base == nil) {
             steps.append(Step(peer, .mergeStale(since: baseTerm, coverage)))
         }
         // Merge the copies of former owners first, because they have the newest values. Later merges do not overwrite those values.

@@ -93,7 +93,7 @@ import Testing
         }
     }
 
-    @Test func missedRemovalStaysRemovedIfOnlyTheThirdReplicaIsInSync() async throws {
+    @Test func staleValuesAreDroppedIfTheBestReplicaLacksTheirCache() async throws {
         try await withTestCluster(3, prepare: { Self.register($0) }) { cluster in
             let peers = cluster.peers
             let cartKeys = try await storeOldValues(count: 1, in: Self.carts, peers)

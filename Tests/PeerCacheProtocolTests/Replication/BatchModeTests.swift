@@ -86,6 +86,14 @@ import Testing
         #expect(target.storedInfo(key)?.stamp == stamp(5))
     }
 
+    @Test func uncoveredStaleCopyKeepsOnlyItsTombstones() {
+        target.applyTombstone(key, stamp(5))
+        target.apply(neighbour(1), stamp(5))
+        target.store.apply(.keepOnly(.base(rank: 2)), to: target.slot, caches: [(index: target.cache, copies: 2, ackedBy: 1)])
+        #expect(target.storedInfo(key)?.isTombstone == true)
+        #expect(target.storedInfo(neighbour(1)) == nil)
+    }
+
     @Test func tombstoneStaysWhileDeferredValuesAreFetched() throws {
         target.applyTombstone(key, stamp(5))
         source.apply(neighbour(1), stamp(2), bytes: 20_000)

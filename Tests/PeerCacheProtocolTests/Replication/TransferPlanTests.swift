@@ -16,6 +16,7 @@ import PeerCacheTestTraits
     private func replica(rank: UInt8, term: UInt64 = 100, isStale: Bool = false) -> SlotCopy {
         var copy = SlotCopy(origin: 10, term: term, rank: rank, isComplete: true)
         copy.isStale = isStale
+        copy.wasReplicaThroughout = isStale
         return copy
     }
 
@@ -94,9 +95,16 @@ import PeerCacheTestTraits
         #expect(!coverage.includesCache(copies: 4, ackedBy: 2))
     }
 
+    /// A replacement would suspend the watermarks that record the removals which only this peer has confirmed.
+    @Test func partialCopyDoesNotReplaceCoveredStaleCopy() {
+        let merging = plan(replica(rank: 1, isStale: true), replica(rank: 2, isStale: true), SlotCopy(origin: 10))
+        let mode = BatchMode.mergeStale(since: 0, .replicas(ranks: [1, 2]))
+        #expect(merging.steps == [.init(b, .merge(since: 0)), .init(a, mode), .init(b, mode)])
+    }
+
     @Test func staleCopiesAreDiscardedIfAnotherPeerMayHaveConfirmedAWrite() {
         var returned = replica(rank: 2, isStale: true)
-        returned.isComplete = false
+        returned.wasReplicaThroughout = false
         for other in [returned, replica(rank: 2, term: 50, isStale: true), replica(rank: 1, isStale: true)] {
             let discarding = plan(replica(rank: 1, isStale: true), other)
             #expect(discarding.steps.isEmpty)
@@ -116,7 +124,8 @@ import PeerCacheTestTraits
     }
 
     @Test func reportSurvivesEncodingAndRejectsTruncation() throws {
-        var flagged = replica(rank: 3, isStale: true)
+        var flagged = replica(rank: 3)
+        flagged.isStale = true
         (flagged.previousTerm, flagged.isEmpty, flagged.isServing, flagged.hasLaggingReplica) = (7, true, true, true)
         let report = SlotReport(origin: 10, slots: SlotSet(Slot.all)) { [nil, lastOwner, flagged][$0.index % 3] }
         let bytes = report.bytes
