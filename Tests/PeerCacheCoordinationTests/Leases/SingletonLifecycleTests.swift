@@ -28,8 +28,10 @@ private func withService(_ singleton: Singleton, _ body: (ServiceGroup) async th
     }
 }
 
-private func withObserver(of cluster: TestCluster, _ body: (CachePeer) async throws -> Void) async throws {
-    let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) { $0.role = .observer }
+private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLog(), _ body: (CachePeer) async throws -> Void) async throws
+{
+    var configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) { $0.role = .observer }
+    configuration.logger = log.logger
     let observer = try CachePeer(configuration: configuration)
     try await withGracefulShutdown(observer) {
         try await eventually("the observer has joined") { observer.readiness.isReady }
@@ -110,28 +112,47 @@ private func withObserver(of cluster: TestCluster, _ body: (CachePeer) async thr
         }
     }
 
-    @Test func observerYieldsIfTheLastHolderIsNoLongerListed() async throws {
+    /// The records of 2917800d do not state the holder's role.
+    @Test func observerWaitsIfTheLastHoldersRoleIsUnknown() async throws {
         try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
-            let record = LeaseRecord(peer: "a purged member", claimant: 1, token: 1, isReleased: true)
+            let record = LeaseRecord(peer: "an earlier release", claimant: 1, token: 1, isReleased: true)
             try await cluster.peers[0].leaseCache("peercache.singletons").set("job", record)
             try await withObserver(of: cluster) { observer in
-                try await withService(observer.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(5)) }
-                #expect(observer.starts() == 0)
+                try await withService(observer.idleSingleton()) { _ in
+                    try await ClusterClock.sleep(for: .seconds(55))
+                    #expect(observer.starts() == 0)
+                    try await ClusterClock.sleep(for: .seconds(7))
+                    #expect(observer.starts() == 1)
+                }
             }
         }
     }
 
+    @Test func observerDoesNotTakeOverFromAMember() async throws {
+        try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
+            let member = cluster.peers[0]
+            try await withService(member.idleSingleton()) { _ in }
+            try #require(member.starts() == 1)
+            try await withObserver(of: cluster, log: log) { observer in
+                try await withService(observer.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(75)) }
+                #expect(observer.starts() == 0)
+            }
+        }
+        #expect(warningCount("No member is running the singleton") == 1)
+    }
+
     @Test func observersShareWorkThatNoMemberRuns() async throws {
         try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
-            try await withObserver(of: cluster) { first in
+            try await withObserver(of: cluster, log: log) { first in
                 try await withService(first.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(62)) }
                 #expect(first.starts() == 1)
             }
-            try await withObserver(of: cluster) { second in
+            try await withObserver(of: cluster, log: log) { second in
                 try await withService(second.idleSingleton()) { _ in try await ClusterClock.sleep(for: .seconds(2)) }
                 #expect(second.starts() == 1)
             }
         }
+        #expect(warningCount("Singleton is running on an observer") == 2)
     }
 
     // MARK: Deploys
@@ -186,5 +207,7 @@ private func withObserver(of cluster: TestCluster, _ body: (CachePeer) async thr
         #expect(sharedNameWarningCount == 1)
     }
 
-    private var sharedNameWarningCount: Int { log.lines.count { $0.hasPrefix("warning Two singletons have the same name") } }
+    private var sharedNameWarningCount: Int { warningCount("Two singletons have the same name") }
+
+    private func warningCount(_ start: String) -> Int { log.lines.count { $0.hasPrefix("warning \(start)") } }
 }
