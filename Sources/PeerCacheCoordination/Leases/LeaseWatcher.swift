@@ -5,6 +5,11 @@ internal import PeerCacheEngine
 /// The watcher measures on its own monotonic clock how long the record has stayed unchanged. The holder wrote the record before the watcher
 /// first saw it, so the holder's lease ends first, even if the wall clocks of the two machines differ.
 struct LeaseWatcher {
+    /// The role of a lease's holder. It is unknown if there is no record, or if 2917800d wrote the record.
+    private enum Role { case member, observer, unknown }
+
+    /// Whether this instance is an observer that the application has not explicitly allowed to run the singleton.
+    private let isRestricted: Bool
     /// Identifies this instance's own records.
     let claimant = UInt64.random(in: .min ... .max)
     private(set) var record: LeaseRecord?
@@ -18,8 +23,15 @@ struct LeaseWatcher {
     /// The time since which the key's owner has served every update of this instance.
     private var servedSince: Int64?
     private var firstReadAt: Int64?
-    /// Whether the latest holder was an observer. This outlasts the loss of the record.
-    private var wasHeldByObserver = false
+    /// The role of the latest holder. This outlasts the loss of the record.
+    private var lastRole = Role.unknown
+
+    init(isRestricted: Bool) {
+        self.isRestricted = isRestricted
+    }
+
+    /// Whether this instance leaves the lease to the members, although they have stopped using it.
+    var isAbandonedByMembers: Bool { isRestricted && lastRole == .member && isUnused }
 
     /// Takes note of the stored record, and returns whether this instance may replace it.
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
@@ -33,25 +45,36 @@ struct LeaseWatcher {
             (record, changedAt) = (stored, now)
         }
         firstReadAt = firstReadAt ?? now
-        if let stored {
-            wasHeldByObserver = stored.isObserver == true
+        if let isObserver = stored?.isObserver {
+            lastRole = isObserver ? .observer : .member
+        } else if stored != nil {
+            lastRole = .unknown
         }
-        guard !yieldsToMembers(of: cluster, now: now) else { return false }
+        guard !yieldsToMembers else { return false }
         guard let holder else { return true }
         // A test's manual clock shortens the wait only after the holder has gone. Otherwise every advance would start a second copy.
         if advanced != advancedWhilePresent, cluster.hasMember(holder) { advancedWhilePresent = advanced }
         return now - changedAt + (advanced - advancedWhilePresent) >= SingletonLease.takeoverNanoseconds
     }
 
-    /// Returns whether this instance is an observer that must leave the lease to the members for now.
+    /// Whether this instance is an observer that must leave the lease to the members.
     ///
-    /// An observer is often a command that runs the application's whole setup, and it must not win the lease during a deploy. It cannot be
-    /// excluded altogether, because all instances of an application may be observers of standalone nodes. Those take over from each other
-    /// without the delay.
-    private func yieldsToMembers(of cluster: Cluster, now: Int64) -> Bool {
-        guard cluster.isObserver, !wasHeldByObserver else { return false }
+    /// An observer is often a command that runs the application's whole setup, so it never takes over from a member. It cannot be excluded
+    /// altogether, because applications whose instances are all observers ran singletons before `allowingObservers()` existed.
+    private var yieldsToMembers: Bool {
+        guard isRestricted else { return false }
+        switch lastRole {
+        case .member: return true
+        case .observer: return false
+        case .unknown: return !isUnused
+        }
+    }
+
+    /// Whether the record has been unchanged for so long that any member that runs the singleton would have taken the lease.
+    private var isUnused: Bool {
+        let now = ClusterClock.monotonicNanoseconds
         let unchangedSince = max(changedAt, firstReadAt ?? now)
-        return Duration.nanoseconds(now - unchangedSince) < SingletonLease.observerDelay
+        return Duration.nanoseconds(now - unchangedSince) >= SingletonLease.observerDelay
     }
 
     /// Returns whether a survivor has had time to store its lease or to cancel its work. Call this inside the update.

@@ -21,7 +21,9 @@ public struct Singleton: Service, Sendable {
     private let records: Cache<String, LeaseRecord>
     private let status: SingletonStatus
     private let work: @Sendable (SingletonLease) async throws -> Void
+    private var allowsObservers = false
     private var cluster: Cluster { peer.cluster }
+    private var isRestrictedObserver: Bool { cluster.isObserver && !allowsObservers }
 
     fileprivate init(
         name: String, settings: SingletonSettings, peer: CachePeer, work: @escaping @Sendable (SingletonLease) async throws -> Void
@@ -35,6 +37,16 @@ public struct Singleton: Service, Sendable {
         status.warnIfDifferent(settings)
     }
 
+    /// Returns a singleton that competes for the lease on an observer just as it does on a member.
+    ///
+    /// Use this if your application's instances are observers, and do not run the result in commands such as migrations. By default, an
+    /// observer never takes over from a member. It runs a singleton that no member has run, but waits up to a minute and logs a warning.
+    public func allowingObservers() -> Singleton {
+        var singleton = self
+        singleton.allowsObservers = true
+        return singleton
+    }
+
     /// Competes for the lease and runs the work while this instance holds it. Errors from the work are logged, and are not thrown.
     ///
     /// At a graceful shutdown, the work has until the `shutdownTimeout` to return, and is then cancelled. Cancelling the task or stopping
@@ -42,8 +54,8 @@ public struct Singleton: Service, Sendable {
     public func run() async throws {
         status.runBegan()
         defer { status.runEnded() }
-        if cluster.isObserver {
-            log(.notice, "This peer is an observer, so it runs the singleton only if no member has done so for a minute")
+        if isRestrictedObserver {
+            log(.notice, "This peer is an observer, so it runs the singleton only if no member has done so; see `allowingObservers()`")
         }
         await withTaskGroup(of: Void.self) { group in
             group.addTask { await compete() }
@@ -54,7 +66,7 @@ public struct Singleton: Service, Sendable {
     }
 
     private func compete() async {
-        var watcher = LeaseWatcher()
+        var watcher = LeaseWatcher(isRestricted: isRestrictedObserver)
         while !isShuttingDown {
             var delay = Duration.nanoseconds(Self.pollNanoseconds)
             if !isPeerStopping, let lease = await acquire(&watcher) {
@@ -107,7 +119,11 @@ public struct Singleton: Service, Sendable {
             // begin before the cluster has replaced that owner.
             let polled = try await records.get(name), recently = peer.engine.replicator.lease.isolationTimeout + .seconds(30)
             watcher.mayHaveSurvivor = watcher.mayHaveSurvivor ?? (!settings.requiresMajority && cluster.hasLostMember(within: recently))
-            guard watcher.mayAcquire(polled, in: cluster) || watcher.mayHaveSurvivor == true else { return nil }
+            let seemsFree = watcher.mayAcquire(polled, in: cluster)
+            if watcher.isAbandonedByMembers {
+                status.warnOnce(.abandonedByMembers)
+            }
+            guard seemsFree || watcher.mayHaveSurvivor == true else { return nil }
             let requestedAt = ClusterClock.continuousNanoseconds
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
@@ -192,6 +208,9 @@ public struct Singleton: Service, Sendable {
         guard lease.isHeld, !isShuttingDown else { return .shutdown }
         status.events.add(.started)
         log(.info, "Singleton started on this instance")
+        if isRestrictedObserver {
+            status.warnOnce(.runningOnObserver)
+        }
         return await withTaskGroup(of: Ending.self) { group in
             group.addTask {
                 do { try await work(lease) } catch { return .threw(error) }

@@ -10,7 +10,8 @@ public final class SingletonLease: Sendable {
     static let takeoverNanoseconds: Int64 = 11_000_000_000
     /// How long the survivor of two instances waits before it runs the work without a majority.
     static let aloneNanoseconds: Int64 = 13_000_000_000
-    /// How long an observer leaves a lease to the members. A command such as a migration usually ends sooner.
+    /// How long an observer waits for a member to take a lease before it treats the lease as unused.
+    /// A command such as a migration usually ends sooner.
     static let observerDelay = Duration.seconds(60)
     static let renewalInterval = Duration.seconds(1)
 

@@ -32,7 +32,7 @@ final class SingletonStatus: Sendable {
     private let firstSettings: SingletonSettings
     private let logger: Logger
     private let usage = Lock(Usage.neverRun(ticks: 0))
-    private let hasReportedSharedName = Atomic(false)
+    private let loggedWarnings = Lock<Set<SingletonWarning>>([])
 
     init(name: String, settings: SingletonSettings, logger: Logger) {
         self.name = name
@@ -42,7 +42,7 @@ final class SingletonStatus: Sendable {
 
     func warnIfDifferent(_ settings: SingletonSettings) {
         guard settings != firstSettings else { return }
-        reportSharedName()
+        warnOnce(.sharedName)
     }
 
     func runBegan() {
@@ -51,7 +51,7 @@ final class SingletonStatus: Sendable {
             return usage.activeCount
         }
         guard activeCount > 1 else { return }
-        reportSharedName()
+        warnOnce(.sharedName)
     }
 
     func runEnded() {
@@ -65,15 +65,11 @@ final class SingletonStatus: Sendable {
             return ticks == Self.ticksUntilWarning
         }
         guard isOverdue else { return }
-        warn("Singleton was created but never run; add it to `services` after the peer, or call its `run()`")
+        warnOnce(.neverRun)
     }
 
-    private func reportSharedName() {
-        guard !hasReportedSharedName.exchange(true, ordering: .relaxed) else { return }
-        warn("Two singletons have the same name, so only one of them runs; give each singleton its own name")
-    }
-
-    private func warn(_ message: Logger.Message) {
-        logger.warning(message, metadata: [LogKey.name.rawValue: "\(name)"])
+    func warnOnce(_ warning: SingletonWarning) {
+        guard loggedWarnings.withLock({ $0.insert(warning).inserted }) else { return }
+        logger.warning(warning.message, metadata: [LogKey.name.rawValue: "\(name)"])
     }
 }

@@ -157,6 +157,22 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
 
     // MARK: Deploys
 
+    @Test func deployMovesTheWorkToObserversThatAreAllowed() async throws {
+        try await withTestCluster(1, configure: { $0 = testConfiguration() }) { cluster in
+            try await withService(cluster.peers[0].idleSingleton()) { memberServices in
+                try await withObserver(of: cluster, log: log) { observer in
+                    try await withService(observer.idleSingleton().allowingObservers()) { _ in
+                        #expect(observer.starts() == 0)
+                        await memberServices.triggerGracefulShutdown()
+                        try await ClusterClock.sleep(for: .seconds(4))
+                        #expect(observer.starts() == 1)
+                    }
+                }
+            }
+        }
+        #expect(warningCount("Singleton") == 0)
+    }
+
     @Test(arguments: ["job", "renamed job"])
     func deployStartsASecondRunOnlyIfTheNameChanges(newName: String) async throws {
         try await withTestCluster(2) { cluster in
