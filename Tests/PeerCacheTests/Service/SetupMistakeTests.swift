@@ -88,6 +88,25 @@ import Testing
         #expect(log.lines.contains { $0.contains("only instance") })
     }
 
+    /// The neighbor stands for another program whose name leads to the same ports.
+    @Test func loneInstalledReleaseBuildLogsOnlyInformation() async throws {
+        let installed = DevelopmentScope(user: 1, executable: "/srv/shop/releases/2/web")
+        var configuration = CachePeerConfiguration(cluster: "shop")
+        configuration.useDevelopmentAddresses(in: installed, isReleaseBuild: true)
+        configuration.eventLoopGroup = testEventLoopGroup()
+        configuration.logger = log.logger
+        let peer = try CachePeer(configuration: configuration)
+        configuration.cluster = "blog"
+        let neighbor = try CachePeer(configuration: configuration)
+        try await peer.start()
+        try await neighbor.start()
+        try await ClusterClock.sleep(for: .seconds(12))
+        await peer.stop()
+        await neighbor.stop()
+        #expect(warnings.isEmpty)
+        #expect(log.lines.contains { $0.contains("only instance") })
+    }
+
     @Test func startingTwiceAdvisesRemovingOneCall() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
         try await peer.start()
