@@ -43,7 +43,14 @@ extension CachePeerConfiguration {
         bind = Endpoint(host: "127.0.0.1", port: first)
         fallbackPortCount = UInt16(Self.developmentPeersMax - 1)
         discovery = .peers((0..<Self.developmentPeersMax).map { "127.0.0.1:\(first + $0)" })
-        developmentScope = isInstalled ? nil : scope  // This must come last, because setting `discovery` resets it.
+        // These must come last, because setting `discovery` resets them.
+        isInDevelopmentMode = true
+        developmentScope = isInstalled ? nil : scope
+    }
+
+    mutating func leaveDevelopmentMode() {
+        isInDevelopmentMode = false
+        developmentScope = nil
     }
 
     /// The name that peers compare in their handshake. It keeps development clusters apart even if they get the same ports.

@@ -21,7 +21,7 @@ public struct CachePeerConfiguration: Sendable {
                 warnsOfDevelopmentMode = false
             }
             if bind.host != oldValue.host {
-                developmentScope = nil
+                leaveDevelopmentMode()
             }
         }
     }
@@ -37,9 +37,11 @@ public struct CachePeerConfiguration: Sendable {
 
     /// How this peer finds its first peers. Defaults to `.none`, so it runs alone until another peer connects to it.
     public var discovery = Discovery.none {
-        didSet { developmentScope = nil }
+        didSet { leaveDevelopmentMode() }
     }
-    /// Restricts the cluster to one user and checkout. It is nil unless `discovery` lists the ports that development mode has chosen.
+    /// Whether `discovery` lists the loopback ports that development mode has chosen. They may be unused, or belong to other programs.
+    var isInDevelopmentMode = false
+    /// Restricts a development cluster to one user and checkout. It is nil for an installed release build.
     var developmentScope: DevelopmentScope?
 
     /// How peers authenticate: `.sharedSecret`, `.mutualTLS` or `.insecure`. Required unless `bind` is a loopback address.

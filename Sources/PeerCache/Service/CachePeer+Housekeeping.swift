@@ -57,8 +57,8 @@ extension CachePeer {
         case .custom: sources = "a custom discovery source"
         }
         guard (cluster.routing.view?.members.count ?? 1) == (isObserver ? 0 : 1) else { return }
-        if configuration.developmentScope != nil, !isObserver {
-            logger.info("Running as the only instance in development mode; instances that you start from this checkout will join it")
+        if configuration.isInDevelopmentMode, !isObserver {
+            logger.info("Running as the only instance in development mode; further instances of this executable will join it")
             return
         }
         logger.warning(

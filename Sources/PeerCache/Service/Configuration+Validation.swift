@@ -105,7 +105,7 @@ extension CachePeerConfiguration {
             transport.gossip = GossipConfiguration(profile: failureDetection.profile)
             transport.gossip.isObserver = role == .observer
             transport.gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
-            transport.gossip.expectsOtherClustersInDiscovery = developmentScope != nil
+            transport.gossip.expectsOtherClustersInDiscovery = isInDevelopmentMode
             transport.observersMax = limits.observersMax
             // Connect to every peer, because any peer can own the key of a call. The limit is the largest cluster size that was tested.
             transport.gossip.fullMeshMax = 1_000
