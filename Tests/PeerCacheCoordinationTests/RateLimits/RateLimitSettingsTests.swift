@@ -43,6 +43,16 @@ import Testing
         }
     }
 
+    @Test func longerPeriodDoesNotExtendTheWindowOfAnIdleKey() async throws {
+        try await withTestCluster(2) { cluster in
+            let old = cluster.peers.map { logins($0, per: .hours(1)) }
+            #expect(await old[0].allowed("ada", of: 5) == 5)
+            let new = try await deploy(to: cluster, limit: 5, per: .hours(2))
+            cluster.clock.advance(by: .minutes(61))
+            #expect(await new[0].allowed("ada", of: 10) == 5)
+        }
+    }
+
     @Test(arguments: [1, 4])
     func countsSurviveADeployThatChangesMemoryMax(megabytes: Int) async throws {
         func limiter(of peer: CachePeer, megabytes: Int) -> RateLimiter<String> {
