@@ -19,13 +19,13 @@ final class IgnoredSettingsLog: Sendable {
         if cache.types == .untyped {
             requested.ttl = existing.ttl
         }
-        let isLoaderIgnored = loader != nil && cache.loader == nil
+        let isLoaderIgnored = loader != nil && loader?.batchSize != cache.loader?.batchSize
         guard requested != existing || isLoaderIgnored else { return }
         guard reportedNames.withLock({ $0.insert(cache.name).inserted }) else { return }
 
         var ignored = Self.differences(requested, existing)
         if isLoaderIgnored {
-            ignored.append("loader")
+            ignored.append(cache.loader == nil ? "loader" : "batch")
         }
         let list = ignored.joined(separator: ", ")
         logger.warning(

@@ -14,6 +14,8 @@ final class ChannelPlugin: Plugin, MetricSource {
         var isClosed = false
     }
 
+    let firstSettings = FirstSettings(
+        warning: "Channels with the same name have different message types or codecs, but share their messages; give each its own name")
     private let hubs = NamedStates<ChannelHub>()
     private let state = Lock(State())
     private let cluster: Cluster

@@ -77,7 +77,9 @@ extension CachePeer {
         guard validate("channel", named: name, problem: nil), !cluster.isObserver else {
             return MessageChannel(peer: self, hub: ChannelHub(name: name, cluster: cluster, isClosed: true), codec: codec)
         }
-        return MessageChannel(peer: self, hub: engine.plugins.first { ChannelPlugin(cluster: cluster) }.hub(named: name), codec: codec)
+        let plugin = engine.plugins.first { ChannelPlugin(cluster: cluster) }
+        plugin.firstSettings.check("message \(Message.self), codec \(codec.name)", name: name, logger: logger)
+        return MessageChannel(peer: self, hub: plugin.hub(named: name), codec: codec)
     }
 
     /// Creates a channel whose messages are encoded as JSON.

@@ -7,7 +7,8 @@ final class RateLimitServer: Plugin, MetricSource {
     static let cachePrefix = "peercache.limit."
 
     let limiters = NamedStates<LocalCounts>()
-    let firstSettings = NamedStates<FirstRateSettings>()
+    let firstSettings = FirstSettings(
+        warning: "Rate limiters with the same name have different settings, but share their counts; give each limiter its own name")
     private let callers: RemoteCallers
 
     init(callers: RemoteCallers) { self.callers = callers }

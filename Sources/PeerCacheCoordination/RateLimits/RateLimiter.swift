@@ -82,7 +82,7 @@ extension CachePeer {
     /// Creates a rate limiter. Limiters with the same name share their counts across the cluster.
     ///
     /// If an argument is invalid, the error is logged, and a later `run()` throws `.invalidConfiguration`. If this peer already has a
-    /// limiter with this name and another limit or period, a warning is logged.
+    /// limiter with this name and other settings, a warning is logged.
     ///
     /// - Parameters:
     ///   - name: The name of the limiter, 1...100 bytes of UTF-8.
@@ -98,14 +98,14 @@ extension CachePeer {
         let periodProblem = period == validPeriod ? nil : "the period is \(period); use 1 ms...365 days"
         validate("rate limiter", named: name, problem: limit < 0 ? "the limit is \(limit); use zero or more" : periodProblem)
 
-        var options = CacheOptions(
-            nearFor: .zero, memoryMax: memoryMax ?? .bytes(max(ByteStore.quotaMin, memoryBytes / 32)), tier: false, acrossRegions: .nothing)
+        let bytesMax = memoryMax?.bytes ?? max(ByteStore.quotaMin, memoryBytes / 32)
+        var options = CacheOptions(nearFor: .zero, memoryMax: .bytes(bytesMax), tier: false, acrossRegions: .nothing)
         options.announcesMemoryMax = true
         let plugin = engine.plugins.first { RateLimitServer(callers: engine.callers) }
         let counts = cache(RateLimitServer.cachePrefix + name, key: UInt64.self, value: ByteBuffer.self, options: options)
         let local = plugin.limiters.state(named: name) { LocalCounts() }
-        let first = plugin.firstSettings.state(named: name) { FirstRateSettings(limit: limit, period: period) }
-        first.warnOnceIfDifferent(limit: limit, period: period, name: name, logger: logger)
+        let settings = "\(limit) per \(period), key \(Key.self), memoryMax \(bytesMax) bytes"
+        plugin.firstSettings.check(settings, name: name, logger: logger)
         return RateLimiter(limit: max(0, limit), period: validPeriod, client: RateLimitClient(cache: counts.untyped, local: local))
     }
 }
