@@ -62,6 +62,39 @@ extension ChannelSubscription {
         #expect(await outside.nextEvent() == .message(2))
     }
 
+    @Test func loopThatResubscribesDuringAShutdownIsSlowedAndReported() async throws {
+        let log = RecordedLog()
+        let peer = try CachePeer.alone { $0.logger = log.logger }
+        let channel = peer.channel("numbers", message: Int.self)
+        let listener = ClosureService {
+            for _ in 0..<6 {
+                for await _ in channel.subscribe(to: "all") {}
+            }
+        }
+        let services = ServiceGroup(services: [listener], logger: peer.logger)
+        let running = Task { try await services.run() }
+        try await ClusterClock.sleep(for: .seconds(1))
+        let start = ClusterClock.monotonicNanoseconds
+        await services.triggerGracefulShutdown()
+        try await running.value
+        #expect(elapsed(since: start) >= .milliseconds(500))
+        let warnings = log.lines.filter { $0.hasPrefix("warning Subscription began during a graceful shutdown") }
+        #expect(warnings.count == 1)
+    }
+
+    @Test func loopThatResubscribesOnAStoppedPeerIsSlowed() async throws {
+        try await withTestCluster(2) { cluster in
+            let peer = cluster.peers[1]
+            let channel = peer.channel("numbers", message: Int.self)
+            try await cluster.stop(peer)
+            let start = ClusterClock.monotonicNanoseconds
+            for _ in 0..<5 {
+                for await _ in channel.subscribe(to: "all") {}
+            }
+            #expect(elapsed(since: start) >= .milliseconds(500))
+        }
+    }
+
     @Test func topicOfAnotherTypeIsReportedOnce() async throws {
         let id = UUID()
         #expect(try await warningCount(publishingTo: 42, subscribingTo: "42") == 1)
