@@ -45,6 +45,8 @@ final class Mailbox: Sendable {
 
     init(countMax: Int) { self.countMax = countMax }
 
+    var isFinished: Bool { state.withLock { $0.isFinished } }
+
     func append(_ event: Event) {
         state.withLock { state in
             guard !state.isFinished else { return }

@@ -61,7 +61,7 @@ extension CachePeer {
     /// Creates a channel whose messages are encoded by `codec`. Channels with the same name are connected across the cluster.
     ///
     /// If the name is invalid, the error is logged, and a later `run()` throws `.invalidConfiguration`. If this peer is an observer, a
-    /// warning is logged. In both cases the channel publishes nothing, and its subscriptions end immediately.
+    /// warning is logged. In both cases the channel publishes nothing, and its subscriptions end without any event.
     ///
     /// - Parameters:
     ///   - name: The name of the channel, 1...100 bytes of UTF-8. A channel is never removed, so use topics for names that come and go.
