@@ -10,7 +10,7 @@ enum SingletonWarning: Hashable, Sendable {
     var message: Logger.Message {
         switch self {
         case .neverRun:
-            return "Singleton was created but never run; add it to `services` after the peer, or call its `run()`"
+            return "Singleton was created but never run; except in one-off commands, add it to `services` after the peer, or call `run()`"
         case .sharedName:
             return "Two singletons have the same name, so only one of them runs; give each singleton its own name"
         case .runningOnObserver:
