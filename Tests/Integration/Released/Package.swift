@@ -24,7 +24,7 @@ let package = Package(
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ],
             swiftSettings: ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
-                .map { .enableUpcomingFeature($0) }),
+                .map { SwiftSetting.enableUpcomingFeature($0) } + [SwiftSetting.define("RELEASED")]),
     ],
     swiftLanguageModes: [.v6]
 )

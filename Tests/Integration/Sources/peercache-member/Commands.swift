@@ -28,11 +28,15 @@ struct Commands: Sendable {
     private let short: Cache<String, String>
     private let application: ApplicationCaches
     private let derived: DerivedCaches
+    private let decoding: DecodingCaches?
+    private let renewing: RenewingCaches?
 
     init(_ peer: CachePeer) {
         self.peer = peer
         application = ApplicationCaches(peer)
         derived = DerivedCaches(peer)
+        decoding = Scenario.selected == .decoding ? DecodingCaches(peer) : nil
+        renewing = Scenario.selected == .renewal ? RenewingCaches(peer) : nil
         strict = peer.cache("strict", key: String.self, value: String.self, options: CacheOptions(copies: 3, readFrom: 2, ackedBy: 2))
         fast = peer.cache("fast", key: String.self, value: String.self, options: CacheOptions(copies: 3, nearFor: .zero))
         near = peer.cache("near", key: String.self, value: String.self) { $0.hasSuffix("loaded") ? "0" : nil }
@@ -53,6 +57,8 @@ struct Commands: Sendable {
         do {
             if let answer = try await application.answer(words) { return answer }
             if let answer = try await derived.answer(words) { return answer }
+            if let answer = try await decoding?.answer(words) { return answer }
+            if let answer = try await renewing?.answer(words) { return answer }
             if let answer = try await CoordinationCommands(peer: peer).answer(words) { return answer }
             switch (words[0], words.count) {
             case ("set", 4) where Int(words[2]).map { $0 % 2 == 1 } == true:

@@ -5,12 +5,13 @@ import PeerCacheCoordination
 /// Rate limits, claims, a singleton and a channel, for the upgrade tests and the fault-injection test.
 ///
 ///     take KEY ID           answers `ok 0` (denied), `ok 1` (allowed) or `ok 2` (allowed by a local count); the limit is ten per hour
+///     refund KEY ID         gives back one request; like `reset KEY ID`, answers `ok` or `indeterminate`
 ///     claim NAME ID         answers `ok 0` (refused) or `ok 1` (granted)
 ///     publish feed-N ID     publishes the number N
 ///     receive N ID          waits up to 30 s for the number N to be published, and answers `ok` or `miss`
 ///     coordinate ID         subscribes to the channel, and starts competing for the singleton
 ///
-/// After `coordinate`, the member prints events as `! KIND NANOSECONDS VALUE`. The time comes from the machine's monotonic clock.
+/// After `coordinate`, the member prints events with ``report(_:_:at:)``.
 struct CoordinationCommands: Sendable {
     let peer: CachePeer
 
@@ -23,6 +24,10 @@ struct CoordinationCommands: Sendable {
         case ("take", 3):
             let decision = await limiter.take(words[1])
             return "ok \(!decision.isAllowed ? 0 : decision.isLocal ? 2 : 1)"
+        #if !RELEASED
+        case ("refund", 3): return await limiter.refund(words[1]) ? "ok" : "indeterminate"
+        case ("reset", 3): return await limiter.reset(words[1]) ? "ok" : "indeterminate"
+        #endif
         case ("claim", 3): return try await peer.claim(words[1], for: .hours(1)) ? "ok 1" : "ok 0"
         case ("publish", 3):
             guard let number = Int(words[1].dropFirst("feed-".count)) else { return nil }
@@ -75,9 +80,5 @@ struct CoordinationCommands: Sendable {
             }
         }
         Task { try await singleton.run() }
-    }
-
-    private func report(_ kind: String, _ value: Int = 0, at time: DispatchTime = .now()) {
-        try? FileHandle.standardOutput.write(contentsOf: Data("! \(kind) \(time.uptimeNanoseconds) \(value)\n".utf8))
     }
 }

@@ -6,6 +6,7 @@ import PeerCache
 ///
 ///     get page… ID
 ///     invalidate page… ID     invalidates only the item, and answers `indeterminate` if any removal is still unconfirmed
+///     invalidate-all page ID  does the same for all items
 struct DerivedCaches: Sendable {
     private let peer: CachePeer
     private let items: Cache<String, String>
@@ -35,6 +36,11 @@ struct DerivedCaches: Sendable {
         case "invalidate":
             await items.invalidate(words[1])
             return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
+        #if !RELEASED
+        case "invalidate-all":
+            await items.invalidateAll()
+            return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
+        #endif
         default: return nil
         }
     }

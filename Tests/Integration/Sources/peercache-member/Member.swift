@@ -9,8 +9,8 @@ import UnixSignals
 /// The program prints its listening address and then each membership event. Every line of this output is a JSON object with a timestamp. On
 /// SIGTERM, the peer leaves the cluster gracefully. If standard input closes, the program exits immediately.
 ///
-/// This program is also compiled against the released revision (`Tests/Integration/Released`), so it may only use that revision's public
-/// API.
+/// This program is also compiled against the released revision (`Tests/Integration/Released`), so code that uses newer API must be inside
+/// `#if !RELEASED`.
 ///
 ///     peercache-member HOST:PORT [SEED,SEED…] [NAME] [ADVERTISED-PORT]
 ///
@@ -42,7 +42,7 @@ import UnixSignals
         let peer = try CachePeer(configuration: configuration)
         let events = peer.events
         readInput(advertised == nil ? nil : Commands(peer))
-        let services = ServiceGroup(services: [peer], gracefulShutdownSignals: [.sigterm], logger: configuration.logger)
+        let services = ServiceGroup(services: makeServices(peer), gracefulShutdownSignals: [.sigterm], logger: configuration.logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await services.run() }
             group.addTask { for await event in events { try print(Line(event)) } }
@@ -51,6 +51,15 @@ import UnixSignals
             try await group.next()
             group.cancelAll()
         }
+    }
+
+    private static func makeServices(_ peer: CachePeer) -> [any Service] {
+        #if !RELEASED
+        if Scenario.selected == .shutdown {
+            return [peer as any Service] + ShutdownServices.make(on: peer)
+        }
+        #endif
+        return [peer]
     }
 
     private static func print(_ line: Line) throws {

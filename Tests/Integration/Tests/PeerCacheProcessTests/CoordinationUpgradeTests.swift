@@ -37,4 +37,43 @@ struct CoordinationUpgradeTests {
             }
         }
     }
+
+    @Test func drainedSingletonMovesToReleasedPeer() async throws {
+        try await GracefulShutdownTests.expectSingletonHandoff(to: .released)
+    }
+
+    /// A limiter does not reveal a key's owner, so the test uses enough keys to reach owners of both revisions.
+    @Test func refundsAndResetsAreExact() async throws {
+        try await UpgradeCluster.run { cluster in
+            let released = cluster.members[0]
+            let current = cluster.members[1]
+            // An owner that has not created the limiter would reject a refund without decoding it.
+            for member in cluster.members {
+                #expect(await member.execute("take warm-up") == ["ok", "1"])
+            }
+            for number in 0..<20 {
+                let key = "limit-\(number)"
+                await expectRemaining(10, of: key, at: current)
+                #expect(await current.execute("refund \(key)") == ["ok"])
+                await expectRemaining(1, of: key, at: current)
+                #expect(await current.execute("reset \(key)") == ["ok"])
+                await expectRemaining(10, of: key, at: released)
+
+                // A released member that has seen the limit used up does not ask the owner again in that window.
+                #expect(await current.execute("refund \(key)") == ["ok"])
+                await expectRemaining(0, of: key, at: released)
+                await expectRemaining(1, of: key, at: cluster.members[2])
+            }
+        }
+    }
+
+    /// Uses up a key's limit, and expects that exactly `count` requests are allowed.
+    private func expectRemaining(
+        _ count: Int, of key: String, at member: MemberProcess, sourceLocation: SourceLocation = #_sourceLocation
+    ) async {
+        for attempt in 0...count {
+            let expected = ["ok", attempt < count ? "1" : "0"]
+            #expect(await member.execute("take \(key)") == expected, "attempt \(attempt) of \(key)", sourceLocation: sourceLocation)
+        }
+    }
 }

@@ -23,4 +23,54 @@ struct DependencyUpgradeTests {
             }
         }
     }
+
+    @Test func invalidateAllRemovesInputsAndDerivedValuesOfBothRevisions() async throws {
+        try await UpgradeCluster.run([.released, .current, .released]) { cluster in
+            try cluster.writeToDatabase(Self.keys, "0")
+            await cluster.expectAll(Self.keys, ["ok", "0"])
+            try cluster.writeToDatabase(Self.keys, "1")
+            await cluster.expectAll(Self.keys, ["ok", "0"])
+            #expect(await cluster.members[1].execute("invalidate-all page") == ["ok"])
+            await cluster.expectAll(Self.keys, ["ok", "1"])
+        }
+    }
+
+    /// A released owner answers a reload as a replica read. The build then keeps the old input, and its value expires with that input.
+    @Test(arguments: UpgradeCluster.Revision.allCases)
+    func refreshReloadsInputOnlyAtCurrentOwner(inputOwner: UpgradeCluster.Revision) async throws {
+        try await UpgradeCluster.run([inputOwner, .current, .released], scenario: .renewal) { cluster in
+            let inputs = try await inputsOfRebuilds(in: "refreshed", of: cluster)
+            let expected = inputOwner == .released ? "old" : "new"
+            #expect(inputs.first == expected)
+        }
+    }
+
+    @Test func staleValueIsRebuiltFromStaleInputAtReleasedOwner() async throws {
+        try await UpgradeCluster.run([.released, .current, .released], scenario: .renewal) { cluster in
+            _ = try await inputsOfRebuilds(in: "stale", of: cluster)
+        }
+    }
+
+    /// Changes an input in the database without invalidating it, and requires that the derived value follows and that no read fails.
+    /// The first member owns the input, the second builds the value, and the third reads it.
+    /// - Returns: The input that each rebuild used.
+    private func inputsOfRebuilds(in cache: String, of cluster: UpgradeCluster) async throws -> [String] {
+        let key = try await cluster.key(in: cache, ownedBy: cluster.members[1], inputOwner: cluster.members[0])
+        let reader = cluster.members[2]
+        try cluster.writeToDatabase(["input.\(key)"], "old")
+        var previous = await reader.execute("get \(key)") ?? []
+        try #require(Array(previous.prefix(2)) == ["ok", "old"])
+        try cluster.writeToDatabase(["input.\(key)"], "new")
+        var inputs: [String] = []
+        try await eventually("\(key) is built from the new input") {
+            let answer = await reader.execute("get \(key)") ?? []
+            try #require(answer.count == 3, "\(answer)")
+            if answer != previous {
+                inputs.append(answer[1])
+            }
+            previous = answer
+            return inputs.last == "new"
+        }
+        return inputs
+    }
 }

@@ -13,11 +13,25 @@ final class MemberProcess: @unchecked Sendable {
         var detail: String
     }
 
+    /// An event of the member's singleton or subscription.
+    struct Report: Sendable {
+        /// The reading of the machine's monotonic clock.
+        var uptime: Duration
+        /// The fencing token or the message.
+        var value: Int
+    }
+
+    /// Mirrors `Scenario` in `peercache-member`.
+    enum Scenario: String {
+        case decoding, renewal, shutdown
+    }
+
     let name: String
     private let process = Process()
     private let input = Pipe()
     private let output = Pipe()
     private let lines = Lock<[Line]>([])
+    private let firstReports = Lock<[String: Report]>([:])
     private let pendingCommands = Lock(PendingCommands())
 
     /// The commands that are waiting for a response.
@@ -35,10 +49,11 @@ final class MemberProcess: @unchecked Sendable {
     ///   - clock: Shifts the clocks of the process.
     ///   - timeout: The request timeout in seconds, or nil for the default.
     ///   - database: The folder from which the loaders read.
+    ///   - scenario: Selects additional caches or services.
     init(
         _ name: String, at address: String = "127.0.0.1:0", seeds: [String] = [], advertised: Int? = nil, namespace: String? = nil,
         launcher: [String] = [], program: String = "peercache-member", clock: ShiftedClock? = nil, timeout: Int? = nil,
-        database: URL? = nil
+        database: URL? = nil, scenario: Scenario? = nil
     ) throws {
         self.name = name
         let program = Programs.url(of: program)
@@ -56,6 +71,7 @@ final class MemberProcess: @unchecked Sendable {
         if let database {
             environment["PEERCACHE_DATABASE"] = database.path
         }
+        environment["PEERCACHE_SCENARIO"] = scenario?.rawValue
         process.environment = environment
         process.standardInput = input
         process.standardOutput = output
@@ -85,8 +101,18 @@ final class MemberProcess: @unchecked Sendable {
         if let line = try? JSONDecoder().decode(Line.self, from: data) { return lines.withLock { $0.append(line) } }
         let words = String(decoding: data, as: UTF8.self).split(separator: " ").map(String.init)
         guard let id = words.first else { return }
+        guard id != "!" else { return handleReport(words) }
         pendingCommands.withLock { $0.open.removeValue(forKey: id) }?.resume(returning: Array(words.dropFirst()))
     }
+
+    private func handleReport(_ words: [String]) {
+        guard words.count == 4, let nanoseconds = Int64(words[2]), let value = Int(words[3]) else { return }
+        let kind = words[1]
+        let report = Report(uptime: .nanoseconds(nanoseconds), value: value)
+        firstReports.withLock { $0[kind] = $0[kind] ?? report }
+    }
+
+    func firstReport(_ kind: String) -> Report? { firstReports.withLock { $0[kind] } }
 
     /// Sends a command and returns the words of the response, or nil if the process exits first.
     func execute(_ command: String) async -> [String]? {
@@ -143,6 +169,8 @@ final class MemberProcess: @unchecked Sendable {
     func signal(_ number: Int32) { kill(process.processIdentifier, number) }
 
     var isRunning: Bool { process.isRunning }
+
+    var exitStatus: Int32? { process.isRunning ? nil : process.terminationStatus }
 
     /// Sends SIGTERM, as a deploy does, and waits until the member has handed off its entries and exited.
     func leave() async throws {

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// A cluster of member processes that mixes the released revision with the current one.
+/// A cluster of member processes that can mix the released revision with the current one.
 final class UpgradeCluster {
     enum Revision: String, CaseIterable {
         case released = "peercache-member-released"
@@ -15,7 +15,8 @@ final class UpgradeCluster {
 
     /// Runs `body` with one member for each of `revisions`. By default, the first two members run different revisions.
     static func run(
-        _ revisions: [Revision] = [.released, .current, .released, .current], _ body: (UpgradeCluster) async throws -> Void
+        _ revisions: [Revision] = [.released, .current, .released, .current], scenario: MemberProcess.Scenario? = nil,
+        _ body: (UpgradeCluster) async throws -> Void
     ) async throws {
         let cluster = UpgradeCluster()
         try FileManager.default.createDirectory(at: cluster.database, withIntermediateDirectories: true)
@@ -26,16 +27,16 @@ final class UpgradeCluster {
             try? FileManager.default.removeItem(at: cluster.database)
         }
         for revision in revisions {
-            try await cluster.start(revision)
+            try await cluster.start(revision, scenario: scenario)
         }
         try await body(cluster)
     }
 
     /// Starts one more member. If the cluster then has at least three members, waits until they are all ready.
-    func start(_ revision: Revision) async throws {
+    func start(_ revision: Revision, scenario: MemberProcess.Scenario? = nil) async throws {
         let added = try MemberProcess(
             "\(revision)-\(members.count)", seeds: members.map(\.address), advertised: 0, program: revision.rawValue, timeout: 20,
-            database: database)
+            database: database, scenario: scenario)
         members.append(added)
         try await eventually("\(added.name) listens") { !added.address.isEmpty }
         guard members.count >= 3 else { return }
@@ -50,6 +51,19 @@ final class UpgradeCluster {
         for key in keys {
             try value.write(to: database.appendingPathComponent(key), atomically: true, encoding: .utf8)
         }
+    }
+
+    /// Finds a key of a scenario's cache that has the given owner.
+    /// - Parameter inputOwner: For a derived value, the member that must own its input.
+    func key(in cache: String, ownedBy owner: MemberProcess, inputOwner: MemberProcess? = nil) async throws -> String {
+        var number = 0
+        try await eventually("\(owner.name) owns a suitable key of \(cache)") {
+            number += 1
+            guard await owner.execute("owner \(cache)-\(number)") == ["ok", owner.id] else { return false }
+            guard let inputOwner else { return true }
+            return await owner.execute("owner input.\(cache)-\(number)") == ["ok", inputOwner.id]
+        }
+        return "\(cache)-\(number)"
     }
 
     /// Reads every key at every member.
