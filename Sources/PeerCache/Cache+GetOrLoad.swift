@@ -52,7 +52,14 @@ extension Cache {
             case .found(nil):
                 reader?.endRead(of: key.hash, in: untyped, nil)
                 return nil
-            case .found(let found?):
+            case .found(let stored?):
+                var found = stored
+                if let renewal = reader?.renewal {
+                    found = await untyped.renewedInput(stored, of: key, renewal: renewal) { old in
+                        let built = try await runClosure(load, for: key, replacing: old, oldIsFallback: oldIsFallback, renewal: renewal)
+                        return built.outcome
+                    }
+                }
                 if let value = value(of: found, key, token: token) {
                     reader?.endRead(of: key.hash, in: untyped, found)
                     return value
@@ -65,16 +72,11 @@ extension Cache {
             }
         }
 
-        let loaded: Loaded<Value>
-        let inputs = untyped.makeInputRecorder(expectsReads: !oldIsFallback)
-        var result: ErasedLoader.Result
+        let built: ClosureResult<Value>
         do {
-            let old = oldIsFallback || lease.old?.isReusable == true ? lease.old : nil, previous = old.flatMap { PreviousValue($0, codec) }
-            let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, cache: untyped)
-            loaded = try await context.run { try await load(previous?.value) }
-            result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: previous)
-            inputs?.apply(to: &result, of: key, in: untyped, old: old)
-            untyped.resolveTTL(of: &result, key)
+            // Other readers of a missing key have no value to fall back on, so its load does not wait for renewals.
+            let renewal = lease.old == nil ? nil : reader?.renewal
+            built = try await runClosure(load, for: key, replacing: lease.old, oldIsFallback: oldIsFallback, renewal: renewal)
         } catch {
             if let stale = await untyped.end(lease, of: key, LoadLease.Outcome(error)), let value = value(of: stale, key, token: nil) {
                 reader?.endRead(of: key.hash, in: untyped, stale)
@@ -82,13 +84,38 @@ extension Cache {
             }
             throw error
         }
-        // A closure that uses `try?` returns nil when its task is cancelled, even if the key exists. Do not share that nil with others.
-        _ = await untyped.end(lease, of: key, loaded.value == nil && Task.isCancelled ? .abandoned : .loaded(result))
+        _ = await untyped.end(lease, of: key, built.outcome)
+        let result = built.encoded
         reader?.record(key.hash, in: untyped, value: result.value.map { _ in (result.tags, result.ttl) })
         reader?.limitTTL(to: result.isStored ? result.ttl : .zero)
         reader?.endRead()
         guard let encoded = result.value?.bytes else { return nil }
         // The original is returned only if the codec cannot decode its own output.
-        return decode(encoded.compacted()) ?? loaded.value
+        return decode(encoded.compacted()) ?? built.original
     }
+
+    /// Runs a `getOrLoad` closure, and records its inputs.
+    private func runClosure(
+        _ load: (Value?) async throws -> Loaded<Value>, for key: HashedKey, replacing stored: FoundValue?, oldIsFallback: Bool,
+        renewal: InputRenewal?
+    ) async throws -> ClosureResult<Value> {
+        let inputs = untyped.makeInputRecorder(expectsReads: !oldIsFallback, renewal: renewal)
+        let old = oldIsFallback || stored?.isReusable == true ? stored : nil
+        let previous = old.flatMap { PreviousValue($0, codec) }
+        let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, cache: untyped)
+        let loaded: Loaded<Value> = try await context.run { try await load(previous?.value) }
+        var result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: previous)
+        inputs?.apply(to: &result, of: key, in: untyped, old: old)
+        untyped.resolveTTL(of: &result, key)
+        return ClosureResult(original: loaded.value, encoded: result)
+    }
+}
+
+/// The result of a `getOrLoad` closure.
+private struct ClosureResult<Value: Sendable>: Sendable {
+    let original: Value?
+    let encoded: ErasedLoader.Result
+
+    /// A closure that uses `try?` returns nil when its task is cancelled, even if the key exists. That nil is not shared with others.
+    var outcome: LoadLease.Outcome { original == nil && Task.isCancelled ? .abandoned : .loaded(encoded) }
 }

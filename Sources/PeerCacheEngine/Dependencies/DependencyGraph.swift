@@ -9,6 +9,7 @@ package final class DependencyGraph: Sendable {
         fileprivate let isInput = Atomic(false), isDependent = Atomic(false), hasChanged = Atomic(false)
         let removals = Lock(DerivedRemovalQueue())
         let supersededKeys = SupersededKeys()
+        let loadedEntries = LoadedEntries()
         let loggedWarnings = Lock<Set<DependencyWarning>>([])
 
         package var hasDependents: Bool { isInput.load(ordering: .sequentiallyConsistent) }

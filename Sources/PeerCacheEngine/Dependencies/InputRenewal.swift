@@ -57,13 +57,26 @@ package struct InputRenewal: Sendable {
     }
 }
 
+/// An owner's response to the request for a reload.
+private enum ReloadOutcome: Sendable {
+    /// The owner has ended or skipped the reload.
+    case ended
+    /// The caller must load the key.
+    case lease(LoadLease)
+    case unconfirmed
+}
+
 /// The input cache's side of a renewal.
 extension UntypedCache {
     /// Returns the value that a build should use for an input. That is `found`, unless a reload is needed and succeeds in time.
     func renewedInput(_ found: FoundValue, of key: HashedKey, for recorder: InputRecorder) async -> FoundValue {
         guard loader != nil, let renewal = recorder.renewal, renewal.applies(to: found) else { return found }
         let hasEnded = await withTaskGroup(of: Bool.self, returning: Bool.self) { group in
-            group.addTask { await self.reloadAtOwner(key, replacing: found.stamp) }
+            group.addTask {
+                let outcome = await self.reloadAtOwner(key, replacing: found.stamp, callerCanLoad: false)
+                guard case .ended = outcome else { return false }
+                return true
+            }
             group.addTask {
                 try? await ClusterClock.sleep(for: renewal.timeLeft)
                 return false
@@ -72,33 +85,65 @@ extension UntypedCache {
             group.cancelAll()
             return first ?? false
         }
-        // Read the key again instead of using the load's result, so that all checks for concurrent invalidations apply.
-        guard hasEnded, let renewed = try? await readCachedUncounted(key) else { return found }
+        guard hasEnded else { return found }
+        return await newestValue(of: key, since: found)
+    }
+
+    /// Renews an input that the build reads with `getOrLoad`. If the reload fails, this returns `found`.
+    /// - Parameter load: Runs the caller's closure. It receives the old value.
+    package func renewedInput(
+        _ found: FoundValue, of key: HashedKey, renewal: InputRenewal, load: (FoundValue?) async throws -> LoadLease.Outcome
+    ) async -> FoundValue {
+        // The closure runs in the build's own task and cannot be timed out, so it must not delay a build that readers are waiting for.
+        guard renewal.reason != .miss, renewal.applies(to: found) else { return found }
+        switch await reloadAtOwner(key, replacing: found.stamp, callerCanLoad: true) {
+        case .unconfirmed: return found
+        case .ended: break
+        case .lease(let lease):
+            do {
+                let outcome = try await load(lease.old)
+                _ = await end(lease, of: key, outcome)
+            } catch {
+                _ = await end(lease, of: key, LoadLease.Outcome(error))
+            }
+        }
+        return await newestValue(of: key, since: found)
+    }
+
+    /// Reads the key again instead of using a reload's result, so that all checks for concurrent invalidations apply.
+    private func newestValue(of key: HashedKey, since found: FoundValue) async -> FoundValue {
+        guard let renewed = try? await readCachedUncounted(key) else { return found }
         return renewed.stamp > found.stamp ? renewed : found
     }
 
-    /// Waits until the key's owner has ended or skipped the reload. Returns `false` if the owner has not confirmed that.
-    private func reloadAtOwner(_ key: HashedKey, replacing stamp: Stamp) async -> Bool {
-        guard let peer = cluster.routing.owner(key.hash) else { return false }
+    private func reloadAtOwner(_ key: HashedKey, replacing stamp: Stamp, callerCanLoad: Bool) async -> ReloadOutcome {
+        guard let peer = cluster.routing.owner(key.hash) else { return .unconfirmed }
         if peer == cluster.me {
-            _ = await loads.wait { joinReload(key, replacing: stamp, waiter: $0) }
-            return true
+            let result = await loads.wait { joinReload(key, replacing: stamp, callerCanLoad: callerCanLoad, waiter: $0) }
+            guard case .lease(let lease) = result else { return .ended }
+            return .lease(lease)
         }
-        let request = message(.reload(replacing: stamp), key: key.bytes)
-        let response = await cluster.call(peer, request, timeout: remoteLoadTimeout, failsIfUnresponsive: true)
-        guard case .absent = response else { return false }
-        return true
+        let request = message(.reload(replacing: stamp, callerCanLoad: callerCanLoad), key: key.bytes)
+        switch await cluster.call(peer, request, timeout: remoteLoadTimeout, failsIfUnresponsive: true) {
+        case .absent: return .ended
+        case .load(let number, let old, _): return .lease(LoadLease(grantor: .remote(peer), number: number, old: old))
+        default: return .unconfirmed
+        }
     }
 }
 
 extension CacheRequest {
-    func serveReload(replacing stamp: Stamp) {
+    func serveReload(replacing stamp: Stamp, callerCanLoad: Bool) {
         let reply = self.reply
-        let callers = self.callers
-        guard let ticket = callers.addWaiter(cache, for: reply) else { return reply.reject(.overloaded) }
-        _ = cache.joinReload(key, replacing: stamp) { _ in
-            callers.removeWaiter(ticket, for: reply)
-            reply.send(.absent())
+        let cache = self.cache
+        let respond: SingleFlight.Waiter = { result in
+            switch result {
+            case .lease, .refused: cache.respond(reply, with: result)
+            case .value, .absent, .tooLarge, .notServing, .failed: reply.send(.absent())
+            }
+        }
+        callers.trackLoad(of: cache, for: reply, completion: respond) { waiter in
+            cache.joinReload(key, replacing: stamp, callerCanLoad: callerCanLoad, waiter: waiter)
         }
     }
 }

@@ -111,17 +111,26 @@ extension UntypedCache {
 
     /// Like ``refresh(_:above:)``, but calls `waiter` when the reload has ended. If the stored entry does not have this stamp, or cannot be
     /// reloaded now, `waiter` is called immediately.
+    /// - Parameter callerCanLoad: Whether the caller can load the key itself, in which case it may be granted the lease.
     /// - Returns: An ID that the caller can use to stop waiting.
-    func joinReload(_ key: HashedKey, replacing stamp: Stamp, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
-        guard loader != nil, cluster.routing.isOwned(key.hash), let info = key.withView(storedInfo), info.stamp == stamp,
-            !isProvisional(stamp, left: millisecondsLeft(info)), loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused
-        else {
+    func joinReload(_ key: HashedKey, replacing stamp: Stamp, callerCanLoad: Bool, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
+        guard loader != nil || callerCanLoad, mayReload(key, replacing: stamp) else {
             waiter(.notServing)
             return 0
         }
         var reload = miss(key, known: stamp, replacing: stamp)
-        reload.continuesWithoutWaiters = true
+        reload.canLoad = callerCanLoad
+        reload.continuesWithoutWaiters = !callerCanLoad
         return loads.join(reload, waiter: waiter)
+    }
+
+    private func mayReload(_ key: HashedKey, replacing stamp: Stamp) -> Bool {
+        guard cluster.routing.isOwned(key.hash), let info = key.withView(storedInfo), info.stamp == stamp else { return false }
+        let left = millisecondsLeft(info)
+        guard !isProvisional(stamp, left: left) else { return false }
+        guard loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused else { return false }
+        // A value that may have been written with `set` is replaced only when an ordinary read would replace it too.
+        return left == 0 || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
     }
 }
 

@@ -312,6 +312,9 @@ extension UntypedCache {
             } else if result.isStored {
                 loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
                 adoptStoredTTL(&loaded, of: key)
+                if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
+                    dependencyNode.loadedEntries.insert(key, stamp: stamp)
+                }
             }
             if checksResult, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
             return .value(loaded)

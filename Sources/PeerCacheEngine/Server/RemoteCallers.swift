@@ -113,9 +113,20 @@ package final class RemoteCallers: Sendable {
         _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, callerCanLoad: Bool = false,
         _ completion: @escaping SingleFlight.Waiter
     ) {
+        trackLoad(of: cache, for: reply, completion: completion) { waiter in
+            cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad, waiter: waiter)
+        }
+    }
+
+    /// Tracks a remote caller's wait for a load, and the lease that the caller may be granted.
+    /// - Parameter join: Registers the waiter and returns its ID.
+    func trackLoad(
+        of cache: UntypedCache, for reply: Reply, completion: @escaping SingleFlight.Waiter,
+        join: (@escaping SingleFlight.Waiter) -> WaiterID
+    ) {
         let connection = ObjectIdentifier(reply.connection), request = reply.id
         guard let ticket = addWaiter(cache, for: reply) else { return completion(.refused) }
-        let waiter = cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad) { result in
+        let waiter = join { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
                 callers[connection]?.removeWaiter(request, ticket)

@@ -17,7 +17,8 @@ package enum Request: Sendable {
     /// Asks the owner of a key in a strict cache to reload it. There is no response.
     case refresh(above: Stamp)
     /// Asks the owner of a key to reload the value that has this stamp. Returns `absent` when the load has ended or was not needed.
-    case reload(replacing: Stamp)
+    /// If the caller can load the key itself, the response can also be `load`.
+    case reload(replacing: Stamp, callerCanLoad: Bool)
     /// Sends the owner the result of a load. The caller ran the load because the owner had granted it a lease. The content is the loaded
     /// value, or the error's description if the load failed. Returns `ok`, or a stale `value`.
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)
