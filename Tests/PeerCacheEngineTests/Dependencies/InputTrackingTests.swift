@@ -85,6 +85,35 @@ import Testing
         }
     }
 
+    @Test func auditFindsALostReadNextToARecordedOne() async throws {
+        try await withProducts { peer, products in
+            let pages = peer.cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products])) { _ in
+                _ = try await products.get(1)
+                return try await Task.detached { try await products.get(2) }.value
+            }
+            try await products.set(2, "old")
+            try await pages.expect(0, "old")
+            await products.invalidate(2)
+            let error = await #expect(throws: StaleValuesError.self) { try await peer.checkCachedValues() }
+            #expect(error?.values == ["pages: 0"])
+        }
+    }
+
+    @Test func readOfACacheThatCannotBeListedLogsNoWarning() async throws {
+        try await withProducts { peer, products in
+            let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(60)))
+            let values = CodableStore(peer)
+            let pages = peer.cache("pages", key: Int.self, value: String.self) { id in
+                _ = try await sessions.get("id", as: String.self)
+                _ = try await values.get("key", as: String.self)
+                return try await products.get(id)
+            }
+            try await pages.expect(0, "product")
+            #expect(warnings("A loader read cache") == 1)
+            #expect(warnings("read cache \"products\"") == 1)
+        }
+    }
+
     enum Build: CaseIterable { case loader, batchLoader, closure }
 
     @Test(arguments: Build.allCases, [false, true]) func readOfAnUnlistedCacheLogsOneWarning(build: Build, listsProducts: Bool) async throws
