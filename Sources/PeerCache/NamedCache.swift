@@ -10,6 +10,9 @@ extension Cache: NamedCache {
     /// Makes the value that the current task is loading depend on all entries of its input caches. Call this if the load returns an old
     /// value, whose inputs are no longer known, instead of the result of its own reads.
     package func dependOnAllInputs() { LoadContext.current?.inputs?.replaceWithUnknownInputs() }
+
+    /// Declares that the application has no access to this cache, so that no warning asks for it to be listed in `dependsOn`.
+    package func markInternal() { untyped.dependencyNode.markInternal() }
 }
 
 extension CacheOptions {

@@ -11,6 +11,10 @@ package final class DependencyGraph: Sendable {
         let supersededKeys = SupersededKeys()
         let loadedEntries = LoadedEntries()
         let loggedWarnings = Lock<Set<DependencyWarning>>([])
+        /// Whether the cache is wrapped in a type that an application cannot list in `dependsOn`.
+        let isInternal = Atomic(false)
+
+        package func markInternal() { isInternal.store(true, ordering: .relaxed) }
 
         package var hasDependents: Bool { isInput.load(ordering: .sequentiallyConsistent) }
         var hasInputs: Bool { isDependent.load(ordering: .relaxed) }

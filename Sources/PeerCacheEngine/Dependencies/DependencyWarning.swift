@@ -32,6 +32,8 @@ extension UntypedCache {
     package func warnIfUnlistedInput() {
         guard let dependent = LoadContext.current?.cache, dependent.name != name, dependent.votes == nil else { return }
         guard !dependent.options.inputNames.contains(name) else { return }
+        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
+        guard !dependencyNode.isInternal.load(ordering: .relaxed), types != .untyped else { return }
         dependent.warnOnce(.unlistedInput(name: name))
     }
 }
