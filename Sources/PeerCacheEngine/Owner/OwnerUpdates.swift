@@ -95,9 +95,3 @@ extension KeyOwner {
         }
     }
 }
-
-extension UpdateAction.PreservedAttributes {
-    /// Keeps a removal from being sent to other regions. It shares the flag of `expiry`, which applies only to values. An owner that
-    /// predates this option ignores it, and sends an ordinary invalidation.
-    static var otherRegions: Self { .expiry }
-}
