@@ -13,6 +13,13 @@ import Testing
 @Suite(.simulated, .timeLimit(.minutes(5))) struct OptionPairTests {
     private static let keys = 0..<3
 
+    /// The addresses of one region's peers.
+    private final class RegionAddresses: PeerDiscovery {
+        let addresses = Lock<[String]>([])
+
+        func peers() async throws -> [String] { addresses.withLock { $0 } }
+    }
+
     /// Computes every value directly from the rows.
     private struct Model: Sendable {
         let graph: RandomCacheGraph
@@ -40,6 +47,8 @@ import Testing
     /// Reads one cache on one peer, with the call that the cache's features select.
     private struct Reader: Sendable {
         let cache: Cache<Int, String>
+        /// The cache that `cache` replaces.
+        let replaced: Cache<Int, String>?
         let features: [RandomCacheGraph.Feature]
         let load: @Sendable (Int) async throws -> String?
 
@@ -51,6 +60,15 @@ import Testing
                 return try await cache.getMany([key])[key]
             }
             return try await cache.get(key)
+        }
+
+        /// Reports a changed row. A cache with several ways to do that alternates between them.
+        func invalidate(_ key: Int, version: UInt64) async throws {
+            if features.contains(.sourceVersions), replaced == nil || version.isMultiple(of: 2) {
+                try await cache.remove(key, sourceVersion: version)
+            } else {
+                await (replaced ?? cache).invalidate(key)
+            }
         }
     }
 
@@ -65,6 +83,13 @@ import Testing
         return Model.combine(parts)
     }
 
+    /// Each row is its own version number. All derived values have the same version.
+    private static func makeCodec(for node: RandomCacheGraph.Node) -> ValueCodec<String> {
+        let plain: ValueCodec<String> = .utf8
+        guard node.features.contains(.sourceVersions) else { return plain }
+        return plain.versioned { UInt64($0) ?? 1 }
+    }
+
     private static func register(_ model: Model, on peer: CachePeer) -> [Reader] {
         var readers: [Reader] = []
         for (index, node) in model.graph.nodes.enumerated() {
@@ -76,9 +101,16 @@ import Testing
                 guard !inputs.isEmpty else { return model.tables[index][key] }
                 return try await build(key, from: inputs)
             }
+            var replaced: Cache<Int, String>?
+            if node.features.contains(.replaces) {
+                let oldOptions = CacheOptions(tier: false, acrossRegions: .nothing)
+                replaced = peer.cache("old \(index)", key: Int.self, value: String.self, options: oldOptions)
+                options.replaces = replaced?.name
+            }
+            let codec = makeCodec(for: node)
             let cache: Cache<Int, String>
             if node.features.contains(.batch) {
-                cache = peer.cache("cache \(index)", key: Int.self, value: String.self, codec: .utf8, options: options, batch: 100) { ids in
+                cache = peer.cache("cache \(index)", key: Int.self, value: String.self, codec: codec, options: options, batch: 100) { ids in
                     var values: [Int: Loaded<String>] = [:]
                     for id in ids {
                         let value = try await load(id)
@@ -87,9 +119,9 @@ import Testing
                     return values
                 }
             } else {
-                cache = peer.cache("cache \(index)", key: Int.self, value: String.self, options: options) { try await load($0) }
+                cache = peer.cache("cache \(index)", key: Int.self, value: String.self, codec: codec, options: options, loader: load)
             }
-            readers.append(Reader(cache: cache, features: node.features, load: load))
+            readers.append(Reader(cache: cache, replaced: replaced, features: node.features, load: load))
         }
         return readers
     }
@@ -115,10 +147,42 @@ import Testing
             }
         }
 
+        /// Starts a second region, changes rows there, and stops it again.
+        func checkChangesInAnotherRegion(at discovery: RegionAddresses) async throws {
+            let home = cluster.peers.compactMap(\.address)
+            let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+                configuration.identity.region = "remote"
+                configuration.otherRegions = ["home": .peers(home)]
+            }
+            defer { discovery.addresses.withLock { $0 = [] } }
+            try await withTestCluster(1, configure: configure) { remote in
+                let peer = remote.peers[0]
+                discovery.addresses.withLock { $0 = remote.peers.compactMap(\.address) }
+                try await eventually("the regions are connected") { peer.snapshot().regions?.first?.isReached == true }
+                for source in model.graph.sharedSources {
+                    let codec = OptionPairTests.makeCodec(for: model.graph.nodes[source])
+                    let writer = peer.cache("cache \(source)", key: Int.self, value: String.self, codec: codec)
+                    try await waitForDerivedValues()
+                    model.tables[source].set(1, "3")
+                    await writer.invalidate(1)
+                }
+                try await waitForDerivedValues()
+            }
+        }
+
+        private func waitForDerivedValues() async throws {
+            for node in RandomCacheGraph.derived {
+                for key in OptionPairTests.keys {
+                    let expected = model.value(key, in: node)
+                    try await eventually("cache \(node) matches the model; \(comment)") { try await readers[0][node].read(key) == expected }
+                }
+            }
+        }
+
         /// If every change is invalidated, derived values always equal the model, and audits report nothing.
         func checkInvalidatedChanges(seed: UInt64) async throws {
             var random = SeededRandom(seed: seed)
-            for step in 0..<40 {
+            for step in 10..<40 {
                 let caches = readers[Int.random(in: readers.indices, using: &random)]
                 let key = Int.random(in: OptionPairTests.keys, using: &random)
                 switch Int.random(in: 0..<6, using: &random) {
@@ -126,7 +190,7 @@ import Testing
                 case 1:
                     let source = Int.random(in: RandomCacheGraph.sources, using: &random)
                     model.tables[source].set(key, step.isMultiple(of: 3) ? nil : "\(step)")
-                    await caches[source].cache.invalidate(key)
+                    try await caches[source].invalidate(key, version: UInt64(step))
                 default:
                     let node = Int.random(in: RandomCacheGraph.derived, using: &random)
                     let value = try await caches[node].read(key)
@@ -145,7 +209,7 @@ import Testing
             let top = RandomCacheGraph.derived.upperBound - 1
             var value = try await readers[0][top].read(1)
             for table in model.tables {
-                table.set(1, "last")
+                table.set(1, "100")
             }
             let expected = model.value(1, in: top)
             for _ in 0...model.graph.nodes.count where value != expected {
@@ -170,14 +234,28 @@ import Testing
             let model = Model(graph: graph)
             let stepSeed: UInt64 = random.next()
             for table in model.tables {
-                table.set(0, "a")
-                table.set(1, "b")
+                table.set(0, "1")
+                table.set(1, "2")
             }
-            try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = Self.register(model, on: $0) }) { cluster in
+            let tier = MemoryTierStore()
+            let remote = RegionAddresses()
+            let hasOtherRegion = !graph.sharedSources.isEmpty
+            let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+                configuration.minimumPeers = 2
+                configuration.tier = .store(tier)
+                if hasOtherRegion {
+                    configuration.identity.region = "home"
+                    configuration.otherRegions = ["remote": .custom(remote)]
+                }
+            }
+            try await withTestCluster(3, configure: configure, prepare: { _ = Self.register(model, on: $0) }) { cluster in
                 let readers = cluster.peers.map { Self.register(model, on: $0) }
                 let comment = Comment(rawValue: "PEERCACHE_SEED=\(seed): \(graph)")
                 let scenario = Scenario(model: model, cluster: cluster, readers: readers, comment: comment)
                 try await scenario.checkUnrelatedChanges()
+                if hasOtherRegion {
+                    try await scenario.checkChangesInAnotherRegion(at: remote)
+                }
                 try await scenario.checkInvalidatedChanges(seed: stepSeed)
                 try await scenario.checkExpiry()
             }

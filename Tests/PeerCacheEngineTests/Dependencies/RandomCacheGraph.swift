@@ -5,7 +5,11 @@ import PeerCacheTesting
 struct RandomCacheGraph: Sendable {
     enum Feature: CaseIterable, Sendable {
         case refreshAt, staleFor, softTimeout, absentFor, ttlJitter, noNearCache, threeCopies, memoryMax, throwsIfUnreachable, audit
-        case batch, getOrLoad, getMany, strict
+        case batch, getOrLoad, getMany, strict, tier, otherRegion, sourceVersions, replaces
+
+        /// A strict cache cannot have inputs, and only rows are changed in the other region.
+        var appliesToDerivedCaches: Bool { self != .strict && self != .otherRegion }
+        var appliesToStrictCaches: Bool { self != .tier && self != .otherRegion }
     }
 
     /// Two features that meet in one cache, or across a dependency.
@@ -20,7 +24,7 @@ struct RandomCacheGraph: Sendable {
         let inputs: [Int]
 
         var options: CacheOptions {
-            var options = CacheOptions(ttl: RandomCacheGraph.ttl)
+            var options = CacheOptions(ttl: RandomCacheGraph.ttl, tier: false, acrossRegions: .nothing)
             for feature in features {
                 switch feature {
                 case .refreshAt: options.refreshAt = 0.5
@@ -39,7 +43,9 @@ struct RandomCacheGraph: Sendable {
                     options.copies = 3
                     options.readFrom = 2
                     options.ackedBy = 2
-                case .batch, .getOrLoad, .getMany: break
+                case .tier: options.tier = true
+                case .otherRegion: options.acrossRegions = .removals
+                case .batch, .getOrLoad, .getMany, .sourceVersions, .replaces: break
                 }
             }
             return options
@@ -52,16 +58,20 @@ struct RandomCacheGraph: Sendable {
 
     let nodes: [Node]
 
+    /// The caches whose rows are also changed in another region.
+    var sharedSources: [Int] { Self.sources.filter { nodes[$0].features.contains(.otherRegion) } }
+
     private init(using random: inout SeededRandom) {
         var nodes: [Node] = []
         for index in 0..<Self.derived.upperBound {
             var features = Feature.allCases.filter { _ in Bool.random(using: &random) }
             var inputs: [Int] = []
             if Self.derived.contains(index) {
-                // A strict cache cannot have inputs.
-                features.removeAll { $0 == .strict }
+                features = features.filter(\.appliesToDerivedCaches)
                 let count = Int.random(in: 1...2, using: &random)
                 inputs = Array((0..<index).shuffled(using: &random).prefix(count))
+            } else if features.contains(.strict) {
+                features = features.filter(\.appliesToStrictCaches)
             }
             nodes.append(Node(features: features, inputs: inputs))
         }
@@ -70,9 +80,10 @@ struct RandomCacheGraph: Sendable {
 
     /// Returns a few graphs that together contain every valid pair of features.
     static func coveringAllPairs(using random: inout SeededRandom) -> [RandomCacheGraph] {
-        let source = Node(features: Feature.allCases, inputs: [])
-        let dependent = Node(features: Feature.allCases.filter { $0 != .strict }, inputs: [0])
-        var missing = pairs(in: [source, dependent])
+        let source = Node(features: Feature.allCases.filter { $0 != .strict }, inputs: [])
+        let strictSource = Node(features: Feature.allCases.filter(\.appliesToStrictCaches), inputs: [])
+        let dependent = Node(features: Feature.allCases.filter(\.appliesToDerivedCaches), inputs: [0, 1])
+        var missing = pairs(in: [source, strictSource, dependent])
         var graphs: [RandomCacheGraph] = []
         while !missing.isEmpty {
             let graph = RandomCacheGraph(using: &random)
