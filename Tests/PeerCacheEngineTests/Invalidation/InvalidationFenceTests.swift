@@ -60,6 +60,87 @@ import Testing
         }
     }
 
+    /// Fills the journal with a few large entries. Their stamp is in the future, so they do not count as replicated.
+    private func fillJournal(of cache: UntypedCache) {
+        let stamp = Stamp(clock: cache.cluster.now.clock * 2, origin: 1)
+        for exponent in (0...22).reversed() {
+            let key = HashedKey(bytes: [UInt8](repeating: 0, count: 1 << exponent), hash: 0)
+            cache.writes.journal.record(key, of: cache, stamp, at: cache.cluster.me)
+        }
+    }
+
+    @Test func fullJournalKeepsTheFenceWhileAReplicaHasTheOldValue() async throws {
+        try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let untyped = caches[0].untyped
+            try await cluster.settle()
+            let replicas = [cluster.peers[1].cluster.me, cluster.peers[2].cluster.me]
+            let ids = (0..<200).filter { untyped.cluster.routing.replicas(untyped.hash($0.keyBytes), copies: 2) == replicas }
+            let id = try #require(ids.first)
+            let key = untyped.key(id.keyBytes)
+            try await caches[1].set(id, "old")
+            let old = try #require(try await untyped.readCachedUncounted(key))
+
+            try await cluster.pause(cluster.peers[2])
+            fillJournal(of: untyped)
+            await caches[0].invalidate(id)
+            untyped.writes.journal.reset()
+            invalidateOtherKeys(in: untyped)
+            let rejectsOldValue = untyped.isInvalidated(old, of: key, by: untyped.invalidationFence(for: key))
+            #expect(rejectsOldValue)
+
+            try await cluster.resume(cluster.peers[2])
+            try await eventually("the invalidation is complete") { untyped.pendingRemovals.isIdle }
+        }
+    }
+
+    @Test func fullJournalQueuesNothingIfAllReplicasRespond() async throws {
+        try await withTestCluster(3) { cluster in
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
+            let untyped = caches[0].untyped
+            try await cluster.settle()
+            fillJournal(of: untyped)
+            defer { untyped.writes.journal.reset() }
+            for id in 0..<24 {
+                try await caches[1].set(id, "old")
+                await caches[0].invalidate(id)
+                let stored = caches.compactMap { $0.untyped.storedValue(untyped.key(id.keyBytes)) }
+                #expect(stored.isEmpty)
+                #expect(untyped.pendingRemovals.isIdle)
+            }
+        }
+    }
+
+    @Test func unjournaledWriteLeavesAnInvalidationPending() async throws {
+        try await withTestCluster(1) { cluster in
+            let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
+            let key = untyped.key(1.keyBytes)
+            let pending = untyped.pendingRemovals
+            pending.enqueue(.key(OwnedKey(key, of: untyped)))
+            let beforeWrite = pending.sequenceNumber
+            fillJournal(of: untyped)
+            defer { untyped.writes.journal.reset() }
+            pending.discard(key, of: untyped, upTo: beforeWrite)
+            #expect(pending.covers(key, of: untyped))
+        }
+    }
+
+    @Test func replayThatDoesNotFitWidensToTheCacheOnlyIfItsKeyWasInvalidated() async throws {
+        try await withTestCluster(1) { cluster in
+            let peer = cluster.peers[0]
+            let untyped = peer.cache("c", key: Int.self, value: String.self).untyped
+            let pending = PendingRemovals(cluster: peer.cluster, caches: peer.engine.caches, lease: untyped.replicator.lease, bytesMax: 0)
+            let key = untyped.key(1.keyBytes)
+            let stamp = untyped.cluster.makeStamp(above: .zero)
+            pending.enqueue(.older(OwnedKey(key, of: untyped), than: stamp))
+            #expect(pending.isIdle)
+
+            pending.recent.record(key.hash, .init(stamp: stamp, placement: 0))
+            pending.enqueue(.older(OwnedKey(key, of: untyped), than: stamp))
+            #expect(pending.covers(key, of: untyped))
+        }
+    }
+
     @Test func invalidationsOfOtherKeysDoNotHideAValue() async throws {
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
