@@ -12,8 +12,7 @@ extension Cache {
     /// This method waits for the key's owner, like ``remove(_:)``. If the owner does not acknowledge within the request timeout, for
     /// example because its machine has failed, this peer retries in the background until the owner or its successor acknowledges. After the
     /// call returns, this process never reads the old value, even if the task was cancelled. Other processes can read the old value until
-    /// the removal is acknowledged. If this process exits first, the old value can remain until it expires. For an exception
-    /// after a journal overflow, see invalidation.md, "Edge cases".
+    /// the removal is acknowledged. If this process exits first, the old value can remain until it expires.
     ///
     /// A retry can also remove a value that was written after this call, so use ``remove(_:)`` for values that exist only in the cache. If
     /// the queue of retries outgrows `memory / 16` bytes, this peer empties the affected caches on all peers instead.

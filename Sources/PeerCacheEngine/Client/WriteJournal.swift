@@ -37,7 +37,9 @@ package final class WriteJournal: Sendable {
 
     package func record(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
         let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
-        if !state.withLock({ $0.journal.record(entry, at: owner) }) { cluster.counters.add(.journalOverflows) }
+        let isRecorded = state.withLock { $0.journal.record(entry, at: owner) }
+        guard !isRecorded else { return }
+        pendingRemovals.recordJournalOverflow()
     }
 
     /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.

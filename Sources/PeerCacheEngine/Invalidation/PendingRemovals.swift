@@ -36,6 +36,8 @@ package final class PendingRemovals: Sendable {
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
         var running = 0
         var bytes = 0
+        /// The sequence number at which a write last did not fit in the journal, or lost its replay.
+        var lastOverflowNumber: UInt64 = 0
 
         /// Removes completed and repeated items from the retry queue if they make up more than half of it.
         mutating func compactQueue() {
@@ -113,15 +115,38 @@ package final class PendingRemovals: Sendable {
             if case .key(let key) = item, state.items[.cache(key.cache)] != nil { return state.items[.cache(key.cache)] = number }
             enter(item, number, &state)
             guard state.bytes > bytesMax else { return }
-            let older = state.items.keys.filter { if case .older = $0 { true } else { false } }
-            for item in older { drop(item, &state) }
-            cluster.counters.add(.journalOverflows, UInt64(older.count))
+            dropReplaysOfPlainWrites(number, &state)
             guard state.bytes > bytesMax else { return }
             let caches = Set(state.items.keys.map(\.cache))  // The order does not matter.
             (state.items, state.tags, state.next, state.queued, state.bytes) = ([:], [:], [], [], 0)
             for cache in caches { enter(.cache(cache), number, &state) }
         }
     }
+
+    /// Frees memory without clearing a cache. The replays of invalidated keys stay, because their fences last only while they are pending.
+    private func dropReplaysOfPlainWrites(_ number: UInt64, _ state: inout State) {
+        let cachesByIndex = caches.byIndex
+        for item in Array(state.items.keys) {
+            guard case .older(let key, _) = item else { continue }
+            if let cache = cachesByIndex[key.cache], recent.entry(for: cache.hash(key.bytes)) != nil {
+                continue
+            }
+            drop(item, &state)
+            state.lastOverflowNumber = number
+            cluster.counters.add(.journalOverflows)
+        }
+    }
+
+    /// Records that an acknowledged write did not fit in the journal.
+    func recordJournalOverflow() {
+        cluster.counters.add(.journalOverflows)
+        state.withLock { state in
+            state.lastOverflowNumber = lastSequenceNumber.add(1, ordering: .relaxed).newValue
+        }
+    }
+
+    /// Returns whether a write that began at this ``sequenceNumber`` may be missing from the journal.
+    func hasJournalOverflowed(since number: UInt64) -> Bool { state.withLock { $0.lastOverflowNumber > number } }
 
     private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
         // If the item is already pending, do not queue it twice. It is either in the queue, or will return there after its current attempt.
@@ -140,6 +165,8 @@ package final class PendingRemovals: Sendable {
     package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
+        // If the write is not journaled, a crash of its owner can bring the invalidated value back.
+        guard !hasJournalOverflowed(since: lastNumber) else { return }
         change { state in
             let item = Item.key(OwnedKey(key, of: cache))
             if let number = state.items[item], number <= lastNumber { drop(item, &state) }
@@ -228,9 +255,9 @@ package final class PendingRemovals: Sendable {
             switch item {
             case .key(let key):
                 let key = cache.key(key.bytes)
-                try await cache.changing(.keys([key.hash])) {
-                    cache.noteInvalidation(of: key, at: try await cache.consistency.write(.tombstone(), to: key).stamp)
-                }
+                let number = sequenceNumber
+                let stamp = try await cache.changing(.keys([key.hash])) { try await cache.consistency.write(.tombstone(), to: key).stamp }
+                try await cache.completeInvalidation(of: key, at: stamp, since: number)
             case .older(let key, let stamp):
                 do {
                     // The old value was readable again until now, so other values may have been derived from it.

@@ -11,7 +11,11 @@ extension UntypedCache {
         do {
             guard startedAt < deadline else { throw CancellationError() }
             let deadline = min(deadline, try await prepare())
-            noteInvalidation(of: key, at: try await Deadline.limit(to: deadline) { try await remove(key).stamp })
+            let sequenceNumber = pendingRemovals.sequenceNumber
+            try await Deadline.limit(to: deadline) {
+                let stamp = try await remove(key).stamp
+                try await completeInvalidation(of: key, at: stamp, since: sequenceNumber)
+            }
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
             pendingRemovals.enqueue(.key(OwnedKey(key, of: self)))
@@ -39,6 +43,39 @@ extension UntypedCache {
         pendingRemovals.enqueue(tags, in: index)
         let clock = cluster.makeStamp(above: .zero).clock
         removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
+    }
+
+    /// Fences a key whose owner has acknowledged its removal.
+    ///
+    /// The fence lasts only while the removal is journaled or pending. If the journal has overflowed, this therefore sends the removal to
+    /// all replicas itself, after which the key needs no fence.
+    /// - Parameter sequenceNumber: The ``PendingRemovals/sequenceNumber`` from before the removal.
+    /// - Throws: If a replica may still have the old value. The caller must then keep the invalidation pending.
+    func completeInvalidation(of key: HashedKey, at stamp: Stamp, since sequenceNumber: UInt64) async throws {
+        noteInvalidation(of: key, at: stamp)
+        guard quorumSizes == nil, copies > 1, pendingRemovals.hasJournalOverflowed(since: sequenceNumber) else { return }
+        guard await removeFromAllReplicas(key, at: stamp) else {
+            throw EngineError(.indeterminate, "The journal is full, and a replica did not acknowledge the removal.")
+        }
+    }
+
+    /// Repeats an owner's removal under its original stamp, so that newer writes survive. Returns whether all replicas have applied it.
+    private func removeFromAllReplicas(_ key: HashedKey, at stamp: Stamp) async -> Bool {
+        let routing = cluster.routing
+        let deadline = cluster.makeDeadline()
+        let request = message(.replicate(stamp), key: key.bytes, content: Content.tombstone())
+        for replica in routing.replicas(key.hash, copies: copies) {
+            let status: ResponseStatus?
+            if replica == routing.me {
+                let result: WriteResult = key.withView { apply(.tombstone(version: nil), to: $0, stamp: stamp) }
+                status = ResponseStatus(result)
+            } else {
+                status = await cluster.call(replica, request, timeout: RequestTimeout(deadline), failsIfUnresponsive: true).status
+            }
+            guard let status, WriteConfirmations.Response(status, needsEntry: false) != .missed else { return false }
+        }
+        // After a placement change, a new replica may have copied the old value before the removal arrived.
+        return !routing.placement.isEmpty && cluster.routing.digest == routing.digest
     }
 
     func noteInvalidation(of key: HashedKey, at stamp: Stamp) {
