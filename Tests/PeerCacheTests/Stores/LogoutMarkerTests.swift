@@ -1,0 +1,55 @@
+import Logging
+import PeerCacheTestTraits
+import Testing
+
+@testable import PeerCache
+@testable import PeerCacheEngine
+@testable import PeerCacheTestSupport
+
+/// Tests a logout whose marker cannot be written.
+@Suite(.simulated, .timeLimit(.minutes(1))) struct LogoutMarkerTests {
+    /// Makes writes of a session's marker time out. Returns a function that allows them again.
+    private func blockMarker(of id: String, on peer: CachePeer) async throws -> @Sendable () -> Void {
+        let cache = try #require(peer.engine.caches["sessions"])
+        let marker = SessionKeys(id).removalMarker
+        let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: Int64.max / 2)
+        let isLocked = await cache.updateQueue.acquire(marker, lock)
+        try #require(isLocked)
+        return { cache.updateQueue.release(marker, lock.token) }
+    }
+
+    @Test func writeBackCannotUndoALogoutWhoseMarkerFailsOnce() async throws {
+        try await withCluster(of: 1, configure: { $0.requestTimeout = .seconds(1) }) { peers in
+            let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
+            let id = try await sessions.create("Ada")
+            let unblock = try await blockMarker(of: id, on: peers[0])
+
+            async let logout: Void = sessions.remove(id)
+            try await eventually("the session is removed") { try await sessions.entry(id) == nil }
+            try await sessions.writeBack(id, "during the logout")
+            unblock()
+            try await logout
+            try await sessions.writeBack(id, "after the logout")
+            #expect(try await sessions.get(id, as: String.self) == nil)
+        }
+    }
+
+    @Test func logoutSucceedsAndWarnsIfItsMarkerKeepsFailing() async throws {
+        let log = RecordedLog()
+        let configure: @Sendable (inout CachePeerConfiguration) -> Void = { configuration in
+            configuration.requestTimeout = .seconds(1)
+            configuration.logger = log.logger
+        }
+        try await withCluster(of: 1, configure: configure) { peers in
+            let sessions = SessionStore(peers[0], options: .sessions(ttl: .seconds(600)))
+            let id = try await sessions.create("Ada")
+            let unblock = try await blockMarker(of: id, on: peers[0])
+            defer { unblock() }
+
+            try await sessions.remove(id)
+            #expect(try await sessions.get(id, as: String.self) == nil)
+            let warnings = log.lines.filter { $0.hasPrefix("warning Failed to store a logout marker") }
+            #expect(warnings.count == 1)
+        }
+    }
+}
