@@ -16,7 +16,10 @@ internal import NIOCore
 /// The methods throw the errors of ``Cache``. If none of the peers that could have a session responds, reads throw `.peerUnreachable`, so
 /// that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
 public struct SessionStore: Sendable {
+    private static let markerTTLMax = Duration.seconds(600)
+
     private let cache: ByteCache
+    private let markerFailureLog = MarkerFailureLog()
 
     /// The lifetime of sessions that are stored without their own time to live.
     public var ttl: Duration? { cache.defaultTTL }
@@ -120,11 +123,43 @@ public struct SessionStore: Sendable {
     // MARK: Logging out
 
     /// Removes a session if it is present.
+    ///
+    /// This also stores the marker that ``writeBack(_:_:)`` checks. If that fails twice, the session is still removed, the errors are
+    /// counted, and the store logs one warning.
     public func remove(_ id: String) async throws {
         guard StoredJSON.isValidKey(id) else { return }
         let keys = try await prepareKeys(for: id)
-        // Write the removal marker first. Errors are ignored, because the session must be removed regardless.
-        if let ttl = try? await find(keys)?.ttl { try? await cache.set(keys.removalMarker, ByteBuffer(), ttl: min(ttl, .seconds(600))) }
+        if let lifetime = await markerTTL(for: keys) {
+            do {
+                try await cache.set(keys.removalMarker, ByteBuffer(), ttl: lifetime)
+            } catch {
+                // Do not delay the logout any further. It is repeated below, because `writeBack` can undo it until the marker is stored.
+                try await removeSession(keys)
+                await retryMarker(keys, ttl: lifetime)
+            }
+        }
+        try await removeSession(keys)
+    }
+
+    /// Returns nil if no marker is needed, because the session is missing or does not expire. After a failed read, that is unknown.
+    private func markerTTL(for keys: SessionKeys) async -> Duration? {
+        do {
+            guard let remaining = try await find(keys)?.ttl else { return nil }
+            return min(remaining, Self.markerTTLMax)
+        } catch {
+            return Self.markerTTLMax
+        }
+    }
+
+    private func retryMarker(_ keys: SessionKeys, ttl: Duration) async {
+        do {
+            try await cache.set(keys.removalMarker, ByteBuffer(), ttl: ttl)
+        } catch {
+            markerFailureLog.warn(of: error, in: cache)
+        }
+    }
+
+    private func removeSession(_ keys: SessionKeys) async throws {
         try await cache.remove(keys.plain)
         try await cache.remove(keys.hashed)
     }
