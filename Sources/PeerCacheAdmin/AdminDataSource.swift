@@ -41,14 +41,17 @@ package struct KeyReport: Sendable {
     package var hasNearCopy: Bool
     package var lastRead: ValueSource?
     package var lastEvent: Event?
+    package var dropReason: String?
 
     package init(
         slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isStored: Bool, stamp: String? = nil,
-        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: ValueSource? = nil, lastEvent: Event? = nil
+        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: ValueSource? = nil, lastEvent: Event? = nil,
+        dropReason: String? = nil
     ) {
         (self.slot, self.owner, self.replicas, self.answeredBy, self.isStored) = (slot, owner, replicas, answeredBy, isStored)
         (self.stamp, self.ttlLeftMilliseconds, self.hasNearCopy, self.lastRead) = (stamp, ttlLeftMilliseconds, hasNearCopy, lastRead)
         self.lastEvent = lastEvent
+        self.dropReason = dropReason
     }
 }
 

@@ -56,7 +56,8 @@ private struct PeerAdminSource: AdminDataSource {
         return KeyReport(
             slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isStored: found.isHeld,
             stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy, lastRead: lastRead,
-            lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) })
+            lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) },
+            dropReason: found.dropReason)
     }
 }
 

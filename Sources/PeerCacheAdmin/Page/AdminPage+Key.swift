@@ -78,6 +78,9 @@ extension AdminPage {
             ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
         ]
         if let event = report.lastEvent { fields.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer))) }
+        if let reason = report.dropReason {
+            fields.append(("Drop reason", "<code>\(reason)</code>"))
+        }
         if report.isStored {
             fields.append(
                 ("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")"))

@@ -44,6 +44,13 @@ import PeerCacheTestTraits
             lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last))
     }
 
+    @Test func keyPageShowsTheDropReason() {
+        let page = AdminPage(ClusterFixture.three.status, now: "14:03:27")
+        let report = KeyReport(slot: 1, replicas: [], isStored: false, hasNearCopy: false, dropReason: "slot_released")
+        let text = page.key(KeyLookupForm(), caches: [], .success(report)).text
+        #expect(text.contains("<dt>Drop reason</dt><dd><code>slot_released</code></dd>"))
+    }
+
     @Test(arguments: [
         (ClusterFixture.three, "All 3 peers are healthy"), (.fifty, "All 50 peers are healthy"), (.dead, "web-3 died"),
         (.deploy, "web-5 is leaving"), (.divided, "The cluster is partitioned"), (.alone, "The only peer is healthy"),
