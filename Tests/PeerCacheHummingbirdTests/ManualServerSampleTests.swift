@@ -12,6 +12,7 @@ import ServiceLifecycle
 import Testing
 
 /// Runs the manual's samples that need a Hummingbird server. The peer and the servers use free loopback ports instead of the defaults.
+/// `.ci/hummingbird-samples` checks that the pages have the same code.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct ManualServerSampleTests {
     private struct Product: ResponseCodable, Sendable {
         var id: Int
@@ -41,7 +42,7 @@ import Testing
         peer = try CachePeer(configuration: loopbackConfiguration())
     }
 
-    /// The tutorial and the guide for existing applications both build this shop.
+    /// The guide for existing applications builds this shop.
     @Test func shopCachesAProductUntilItIsRenamed() async throws {
         let products = peer.cache("products", key: Int.self, value: Product.self, options: .init(ttl: .seconds(300))) { id in
             try await database.product(id)
