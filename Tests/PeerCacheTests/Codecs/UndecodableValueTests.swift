@@ -12,6 +12,7 @@ import Testing
 /// Tests a deploy in which old instances cannot decode the plan "team", which new instances write.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct UndecodableValueTests {
     private struct UnknownPlan: Error {}
+    private struct SourceDown: Error {}
 
     private static let keys = 0..<12
 
@@ -98,6 +99,76 @@ import Testing
                 try await caches[2].expect(key, "concurrent")
             }
         }
+    }
+
+    /// Runs `body` with the caches of two old instances and a new one, after the new one has stored "team" under all keys.
+    private func withDeploy(
+        readFrom: Int, loader: @escaping @Sendable (Int) async throws -> String?,
+        _ body: @escaping @Sendable (_ old: [Cache<Int, String>], _ new: Cache<Int, String>) async throws -> Void
+    ) async throws {
+        try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
+            let options = Self.options(readFrom: readFrom)
+            let old = peers.dropFirst().map { peer in
+                peer.cache("plans", key: Int.self, value: String.self, codec: Self.oldCodec(), options: options) { try await loader($0) }
+            }
+            // The new instance has no loader, so it grants leases for the keys that it owns.
+            let new = peers[0].cache("plans", key: Int.self, value: String.self, options: options)
+            for key in Self.keys {
+                try await new.set(key, "team")
+            }
+            try await body(old, new)
+        }
+    }
+
+    @Test(arguments: [1, 2]) func failedOrCancelledLoadKeepsTheValue(readFrom: Int) async throws {
+        try await withDeploy(readFrom: readFrom, loader: { _ in throw SourceDown() }) { old, new in
+            func fail() throws -> String? { throw SourceDown() }
+            for key in Self.keys {
+                await #expect(throws: (any Error).self) { try await old[0].get(key) }
+                await #expect(throws: (any Error).self) { try await old[0].getMany([key]) }
+                await #expect(throws: SourceDown.self) { try await old[0].getOrLoad(key) { try fail() } }
+                async let cancelled: String? = old[0].getOrLoad(key) { () async throws -> String? in
+                    withUnsafeCurrentTask { task -> Void in task?.cancel() }
+                    return nil
+                }
+                _ = try? await cancelled
+                #expect(try await new.getIfPresent(key) == "team")
+            }
+        }
+    }
+
+    @Test(arguments: [1, 2]) func valueStaysDuringTheLoadAndAConcurrentSetWins(readFrom: Int) async throws {
+        try await withDeploy(readFrom: readFrom, loader: { _ in nil }) { old, new in
+            for key in Self.keys {
+                _ = try await old[0].getOrLoad(key) { () async throws -> String? in
+                    let stored = try await new.getIfPresent(key)
+                    #expect(stored == "team")
+                    try await new.set(key, "concurrent")
+                    return "loaded"
+                }
+                #expect(try await new.getIfPresent(key) == "concurrent")
+            }
+        }
+    }
+
+    @Test(arguments: [1, 2]) func instancesShareOneLoadOfTheReplacement(readFrom: Int) async throws {
+        let loadCount = Lock(0)
+        let loader: @Sendable (Int) async throws -> String? = { _ in
+            loadCount.withLock { $0 += 1 }
+            try await ClusterClock.sleep(for: .milliseconds(20))
+            return "loaded"
+        }
+        try await withDeploy(readFrom: readFrom, loader: loader) { old, new in
+            for key in Self.keys {
+                async let many = old[0].getMany([key])
+                try await old[1].expect(key, "loaded")
+                let values = try await many
+                #expect(values[key] == "loaded")
+                #expect(try await new.getIfPresent(key) == "loaded")
+            }
+        }
+        let total = loadCount.withLock { $0 }
+        #expect(total == Self.keys.count)
     }
 
     @Test func valueDerivedFromUndecodableInputIsNotStored() async throws {
