@@ -256,8 +256,8 @@ extension Cache {
 
     /// Loads a key whose cached value cannot be decoded.
     private func reload(_ key: HashedKey, replacing undecodable: FoundValue, token: NearStore.Token?) async throws -> Value? {
-        if try await untyped.removeForReload(undecodable, of: key) {
-            guard let reloaded = try await untyped.read(key, after: .undecodable) else { return nil }
+        if undecodable.isReplaceable {
+            guard let reloaded = try await untyped.read(key, replacing: undecodable.stamp) else { return nil }
             if let value = value(of: reloaded, key, token: token) {
                 return value
             }

@@ -193,19 +193,10 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Writes
 
-    func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
-        try await writeByQuorum(content, to: key, fixedStamp: nil)
-    }
-
-    func remove(_ key: HashedKey, upTo stamp: Stamp) async throws {
-        _ = try await writeByQuorum(.tombstone(), to: key, fixedStamp: stamp.successor)
-    }
-
     /// Writes to a quorum. A retry reuses the first attempt's stamp, because a new stamp could overwrite a write made between the attempts.
-    /// - Parameter fixedStamp: The write's stamp, or `nil` to create one above the voters' stamps.
-    private func writeByQuorum(_ content: Content, to key: HashedKey, fixedStamp: Stamp?) async throws -> WriteReceipt {
+    func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         let deadline = quorumDeadline
-        var firstStamp = fixedStamp
+        var firstStamp: Stamp?
         let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
             let write = QuorumWrite(quorumSizes, voters: voters.count, stamp: firstStamp)
             let outcome = await QuorumCall(

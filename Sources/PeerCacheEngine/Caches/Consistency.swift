@@ -9,8 +9,6 @@ package protocol Consistency: Sendable {
     /// Reads many keys at once. A key whose result is `unresolved` has to be read separately.
     func readMany(_ keys: KeyList) async throws -> [BatchResult]
     func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt
-    /// Removes the key's value in this region, unless it is newer than `stamp`.
-    func remove(_ key: HashedKey, upTo stamp: Stamp) async throws
     /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write.
     func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result
 }

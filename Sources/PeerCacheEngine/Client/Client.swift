@@ -4,13 +4,13 @@
 extension UntypedCache {
     /// Reads a key. The value may come from the local store, from another peer or from the loader. Returns `nil` if the key has no value.
     ///
-    /// - Parameter reason: The miss reason to record if the caller has rejected an earlier result.
+    /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
     /// - Throws: The loader's error if the loader ran in this process, and otherwise ``EngineError`` or `CancellationError`.
-    package func read(_ key: HashedKey, after reason: WireMiss? = nil) async throws -> FoundValue? {
+    package func read(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> FoundValue? {
         let found: FoundValue?
-        var reason = reason
+        var reason: WireMiss? = undecodable == nil ? nil : .undecodable
         let recorder = beginRecordedRead()
-        switch try await outcome(key, callerCanLoad: false) {
+        switch try await outcome(key, callerCanLoad: false, replacing: undecodable) {
         case .found(let stored):
             if let recorder, let stored {
                 found = await renewedInput(stored, of: key, for: recorder)
@@ -29,11 +29,12 @@ extension UntypedCache {
     }
 
     /// Reads a key for a caller that has its own way to load it. On a miss, the caller may receive the lease and must then load the key.
-    package func readOrLease(_ key: HashedKey) async throws -> ReadOutcome {
-        let outcome = try await outcome(key, callerCanLoad: true)
+    /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
+    package func readOrLease(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
+        let outcome = try await outcome(key, callerCanLoad: true, replacing: undecodable)
         switch outcome {
         case .found(let found): recordRead(key, found?.source ?? .absent)
-        case .lease(let lease): recordRead(key, .loaded, lease.miss)
+        case .lease(let lease): recordRead(key, .loaded, undecodable == nil ? lease.miss : .undecodable)
         }
         return outcome
     }
@@ -56,16 +57,20 @@ extension UntypedCache {
     }
 
     @inline(__always)
-    private func outcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
-        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: callerCanLoad) }
-        return try await sharedOutcome(key, callerCanLoad: callerCanLoad)
+    private func outcome(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp?) async throws -> ReadOutcome {
+        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: callerCanLoad, replacing: undecodable) }
+        return try await sharedOutcome(key, callerCanLoad: callerCanLoad, replacing: undecodable)
     }
 
     /// Reads a key. If the key has to be loaded, all of its readers share one load.
     @inline(__always)
-    func sharedOutcome(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+    func sharedOutcome(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
         if !pendingRemovals.covers(key, of: self) {
-            let fence = invalidationFence(for: key), outcome = try await consistency.read(key, callerCanLoad: callerCanLoad)
+            let fence = invalidationFence(for: key)
+            var outcome = try await consistency.read(key, callerCanLoad: callerCanLoad)
+            if let undecodable, case .found(let found?) = outcome, found.stamp == undecodable {
+                outcome = try await readReplacement(of: found, key, callerCanLoad: callerCanLoad)
+            }
             guard let value = outcome.value, isInvalidated(value, of: key, by: fence) else { return outcome }
             if case .lease(let lease) = outcome { _ = await end(lease, of: key, .abandoned) }
         }
@@ -359,13 +364,6 @@ extension PrimaryBackupCache {
 extension PrimaryBackupCache {
     package func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
         try await write(content, to: key, olderThan: nil)
-    }
-
-    package func remove(_ key: HashedKey, upTo stamp: Stamp) async throws {
-        try await update(key) { (found: FoundValue?) -> (UpdateAction, Void) in
-            guard let found, found.stamp <= stamp else { return (.keep, ()) }
-            return (.write(.tombstone(), preserving: .otherRegions), ())
-        }
     }
 
     /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.

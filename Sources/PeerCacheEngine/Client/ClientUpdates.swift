@@ -89,8 +89,7 @@ extension PrimaryBackupCache {
             cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: versioned.latestKnownStamp)
         }
         guard let completed else { return conflict() }
-        var write = KeyOwner.Write(content: completed, versionedValue: versioned)
-        write.staysInRegion = completed.isRemoval && preserved.contains(.otherRegions)
+        let write = KeyOwner.Write(content: completed, versionedValue: versioned)
         switch try await cache.owner.write(write, to: key, deadline: deadline).step {
         case .replicate, .superseded: return .done(result)
         case .conflict, .tooLate: return conflict()

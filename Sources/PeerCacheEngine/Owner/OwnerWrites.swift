@@ -51,7 +51,6 @@ extension KeyOwner {
         /// For a journal replay, the stamp of the journaled write. The replay removes the key's entry only if it is older than this stamp.
         package var olderThan: Stamp?
         /// Whether other regions are not notified. This applies to a write from another region, because that region notifies all others.
-        /// It also applies to the removal of an undecodable value, because the data has not changed.
         package var staysInRegion = false
 
         package init(

@@ -59,7 +59,7 @@ package struct CacheRequest {
         guard queue.hasLocks else { return false }
         var reads: [[UInt8]] = [], write: [UInt8]?, lockToken: UInt64?
         switch message.request {
-        case .get, .refresh, .reload: reads = [key.bytes]
+        case .get, .getReplacement, .refresh, .reload: reads = [key.bytes]
         case .getMany: reads = WireKeys(message.body)?.map { Array($0) } ?? []
         case .write, .removeOlder: write = key.bytes
         case .compareAndSet(_, _, let own, _): (write, lockToken) = (key.bytes, own)

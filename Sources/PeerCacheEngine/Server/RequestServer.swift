@@ -26,7 +26,8 @@ final class RequestServer: MessageHandler {
         let reply = message.reply
         func request(isForOwner: Bool) -> CacheRequest? { callers.accept(message, isForOwner: isForOwner) }
         switch message.request {
-        case .get, .getMany, .refresh, .reload, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet, .releaseUpdateLock:
+        case .get, .getMany, .getReplacement, .refresh, .reload, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet,
+            .releaseUpdateLock:
             // Passing `Self.serve` directly would allocate a closure for every request.
             if let request = request(isForOwner: true), !request.deferIfLocked(then: { RequestServer.serve($0) }) { Self.serve(request) }
         case .getFromReplica, .fetch: if let request = request(isForOwner: false) { Self.serve(request) }
@@ -55,6 +56,7 @@ final class RequestServer: MessageHandler {
         // A strict cache can receive this request during a deploy, from a peer on which the cache is still primary-backup.
         case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
         case .reload(let stamp): request.serveReload(replacing: stamp)
+        case .getReplacement(let stamp, let loader): request.serveReplacement(of: stamp, loadedBy: loader)
         case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
         case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
         case .getMany(let usesNear): owner.serveGetMany(request, usesNear: usesNear)

@@ -48,6 +48,11 @@ extension Request {
             wire.stamp = known
             set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
             set(.near, if: usesNear)
+        case .getReplacement(let stamp, let loader):
+            // A peer that does not know this request decodes it as `get`, and returns the same value again.
+            wire.stamp = stamp
+            wire.expectedStamp = stamp
+            set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
         case .getMany(let usesNear):
             wire.kind = .getMany
             set(.near, if: usesNear)
@@ -131,14 +136,15 @@ extension Request {
         let usesNear = has(.near) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
         var sizes: QuorumSizes? { QuorumSizes(code: wire.quorumCode) }
+        var loader: Loader { has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner }
         self =
             switch wire.kind {
             case .get where has(.fallback) && has(.transfer): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
             case .get where has(.fallback) && has(.refresh): .reload(replacing: wire.stamp)
             case .get where has(.fallback): .getFromReplica(allowsExpired: has(.expired))
             case .get where has(.refresh): .refresh(above: wire.stamp)
-            case .get:
-                .get(loadedBy: has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner, known: wire.stamp, usesNear: usesNear)
+            case .get where wire.expectedStamp != .zero: .getReplacement(of: wire.expectedStamp, loadedBy: loader)
+            case .get: .get(loadedBy: loader, known: wire.stamp, usesNear: usesNear)
             case .getMany: .getMany(usesNear: usesNear)
             case .fill where !has(.failed): .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
             case .fill: .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
