@@ -44,8 +44,9 @@ extension Cache {
         // The recorder of an enclosing load, for which this key is an input.
         let reader = untyped.beginRecordedRead()
         var lease = LoadLease(grantor: .ungranted)
+        var undecodable: Stamp?
         search: for attempt in 0..<2 {
-            switch try await untyped.readOrLease(key) {
+            switch try await untyped.readOrLease(key, replacing: undecodable) {
             case .lease(let granted):
                 lease = granted
                 break search
@@ -64,7 +65,8 @@ extension Cache {
                     reader?.endRead(of: key.hash, in: untyped, found)
                     return value
                 }
-                guard attempt == 0, try await untyped.removeForReload(found, of: key) else {
+                undecodable = found.stamp
+                guard attempt == 0, found.isReplaceable else {
                     // The closure runs without a lease, so its result is not ordered with the key's writes.
                     reader?.distrust()
                     break search

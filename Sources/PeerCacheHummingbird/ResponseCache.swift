@@ -48,6 +48,7 @@ public struct ResponseCache: Sendable {
         if options.staleFor > .zero, options.softTimeout == nil { options.softTimeout = .zero }
         options.memoryMax = options.memoryMax ?? .bytes(max(1 << 20, peer.snapshot().storeBytesMax / 2))
         pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
+        pages.markInternal()
     }
 
     /// Removes the page for a URL, with all its variants, on all instances. Near caches can serve it for a few more milliseconds.

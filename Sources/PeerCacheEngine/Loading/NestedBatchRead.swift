@@ -31,21 +31,25 @@ struct NestedBatchRead: Sendable {
         privateLoads = isRecursive ? context.privateLoads : nil
     }
 
-    /// - Parameter callerCanLoad: Whether the read is a `getOrLoad`. If so, its closure runs instead of a private load.
-    func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
+    /// - Parameters:
+    ///   - callerCanLoad: Whether the read is a `getOrLoad`. If so, its closure runs instead of a private load.
+    ///   - undecodable: The stamp of a value that counts as a miss.
+    func read(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp?) async throws -> ReadOutcome {
         if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
-        if isRecursive, batcher.isLoading(key.bytes) { return try await readPrivately(key, callerCanLoad: callerCanLoad) }
+        if isRecursive, batcher.isLoading(key.bytes) {
+            return try await readPrivately(key, callerCanLoad: callerCanLoad, replacing: undecodable)
+        }
         return try await race(after: delay(for: [key.hash])) {
-            try await cache.sharedOutcome(key, callerCanLoad: callerCanLoad)
+            try await cache.sharedOutcome(key, callerCanLoad: callerCanLoad, replacing: undecodable)
         } against: {
-            try await readPrivately(key, callerCanLoad: callerCanLoad)
+            try await readPrivately(key, callerCanLoad: callerCanLoad, replacing: undecodable)
         } discard: {
             if case .lease(let lease) = $0 { _ = await cache.end(lease, of: key, .abandoned) }
         }
     }
 
     /// Reads many keys. For keys that other peers own, a private load races the ordinary read. For locally owned keys, private loads are
-    /// left to ``read(_:callerCanLoad:)``. Starting them here as well would double the loader calls at each level of nesting.
+    /// left to ``read(_:callerCanLoad:replacing:)``. Starting them here as well would double the loader calls at each nesting level.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
         let routing = cache.cluster.routing, indices = 0..<keys.count
         let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
@@ -84,8 +88,8 @@ struct NestedBatchRead: Sendable {
     }
 
     /// Returns the cached value or calls the loader. Never waits for a load that was started by another read.
-    private func readPrivately(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
-        if let found = try? await cache.readCachedUncounted(key) { return .found(found) }
+    private func readPrivately(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
+        if let found = try? await cache.readCachedUncounted(key), found.stamp != undecodable { return .found(found) }
         try Task.checkCancellation()
         if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
         let result = await PrivateLoads.$joining.withValue(privateLoads) {

@@ -294,7 +294,10 @@ extension UntypedCache {
         do {
             guard let result = try await load() else { return .refused }
             guard let (bytes, object) = result.value else {
-                if checksResult, result.isStored, let absence = absence(of: key, ttl: result.ttl) { _ = await fill(absence) }
+                // A loader that uses `try?` returns nil when it is cancelled, and that must not remove the stored value.
+                if checksResult, result.isStored, !Task.isCancelled, let absence = absence(of: key, ttl: result.ttl) {
+                    _ = await fill(absence)
+                }
                 // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
                 let remaining = cachedAbsenceTTL(key) ?? cluster.millisecondsLeft(of: result.ttl, since: stamp)
                 return .absent(ttlMilliseconds: result.isStored ? remaining : 0)

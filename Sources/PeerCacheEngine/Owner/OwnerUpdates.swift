@@ -32,10 +32,9 @@ extension KeyOwner {
             cache.updateQueue.release(key.bytes, versioned.updateLock)
             return reply.reject(.overtaken)
         }
-        var write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
-        write.staysInRegion = content.isRemoval && preserved.contains(.otherRegions)
+        let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
         guard isWaitingForRenewal(key, lockedBy: versioned.updateLock) else { return serve(write, to: key, reply, callers) }
-        callers.start(reply) { [write] in
+        callers.start(reply) {
             await waitForRenewal(key, lockedBy: versioned.updateLock)
             serve(write, to: key, reply, callers)
         }

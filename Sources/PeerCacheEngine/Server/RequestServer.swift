@@ -55,8 +55,8 @@ final class RequestServer: MessageHandler {
         switch request.message.request {
         // A strict cache can receive this request during a deploy, from a peer on which the cache is still primary-backup.
         case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
-        case .reload(let stamp): request.serveReload(replacing: stamp)
         case .getReplacement(let stamp, let loader): request.serveReplacement(of: stamp, loadedBy: loader)
+        case .reload(let stamp, let callerCanLoad): request.serveReload(replacing: stamp, callerCanLoad: callerCanLoad)
         case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
         case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
         case .getMany(let usesNear): owner.serveGetMany(request, usesNear: usesNear)

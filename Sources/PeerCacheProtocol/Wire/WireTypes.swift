@@ -132,8 +132,6 @@ package struct RequestFlags: OptionSet, Sendable {
     /// In a `fill` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
     /// abandoned the load instead.
     package static let failed = RequestFlags(rawValue: 1 << 22)
-    /// In a `change` request, means that the removal is not sent to other regions. An owner running an older version sends it anyway.
-    package static let staysInRegion = RequestFlags(rawValue: 1 << 23)
     /// In a `change` request, means that the new value keeps the expiry of the old one.
     package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
     /// In a `look` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `change` request, means
@@ -152,7 +150,7 @@ package struct RequestFlags: OptionSet, Sendable {
     /// All flags that this version knows.
     package static let all: RequestFlags = [
         .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-        .staysInRegion, .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
+        .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
     ]
 }
 

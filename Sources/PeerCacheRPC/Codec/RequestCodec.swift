@@ -35,6 +35,18 @@ extension Message {
     }
 }
 
+extension UpdateAction.PreservedAttributes {
+    fileprivate init(flags: RequestFlags) {
+        self.init(rawValue: 0)
+        if flags.contains(.keepExpiry) {
+            formUnion(.expiry)
+        }
+        if flags.contains(.keepTags) {
+            formUnion(.tags)
+        }
+    }
+}
+
 extension Request {
     fileprivate func header(isRemoval: Bool) -> WireRequest {
         var wire = WireRequest(kind: .get, cache: .empty)
@@ -62,10 +74,11 @@ extension Request {
             set(.expired, if: allowsExpired)
             set(.small, if: onlyIfSmall)
         case .refresh(let stamp): (wire.stamp, wire.flags) = (stamp, .refresh)
-        case .reload(let stamp):
+        case .reload(let stamp, let callerCanLoad):
             wire.stamp = stamp
             // A peer that does not know this request decodes it as `getFromReplica`, and responds immediately without loading.
             wire.flags = [.fallback, .refresh]
+            set(.loads, if: callerCanLoad)
         case .endLease(let lease, let replaced, let outcome):
             (wire.kind, wire.lease, wire.stamp) = (.fill, lease, replaced)
             set(.unstored, if: outcome == .unstored || outcome == .tooLarge)
@@ -140,7 +153,7 @@ extension Request {
         self =
             switch wire.kind {
             case .get where has(.fallback) && has(.transfer): .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
-            case .get where has(.fallback) && has(.refresh): .reload(replacing: wire.stamp)
+            case .get where has(.fallback) && has(.refresh): .reload(replacing: wire.stamp, callerCanLoad: has(.loads))
             case .get where has(.fallback): .getFromReplica(allowsExpired: has(.expired))
             case .get where has(.refresh): .refresh(above: wire.stamp)
             case .get where wire.expectedStamp != .zero: .getReplacement(of: wire.expectedStamp, loadedBy: loader)
@@ -160,8 +173,7 @@ extension Request {
             case .change:
                 .compareAndSet(
                     start: wire.stamp, expected: wire.expectedStamp, updateLock: wire.updateLock,
-                    preserving: UpdateAction.PreservedAttributes(rawValue: 0).union(has(.keepExpiry) ? .expiry : []).union(
-                        has(.keepTags) ? .tags : []))
+                    preserving: UpdateAction.PreservedAttributes(flags: wire.flags))
             case .clearCache: .clear(upTo: wire.stamp, scope)
             case .removeTags: .removeTags(scope)
             case .apply: .replicate(wire.stamp)

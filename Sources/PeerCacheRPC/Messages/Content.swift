@@ -43,8 +43,6 @@ package enum UpdateAction: Sendable {
         /// The new value expires when the stored value would have expired. The new value's own TTL is ignored.
         package static let expiry = PreservedAttributes(rawValue: 1)
         package static let tags = PreservedAttributes(rawValue: 2)
-        /// Other regions keep their values. This applies only to a removal.
-        package static let otherRegions = PreservedAttributes(rawValue: 4)
 
         package init(rawValue: UInt8) { self.rawValue = rawValue }
     }

@@ -19,6 +19,8 @@ package enum Request: Sendable {
     /// Asks the owner of a key to reload the value that has this stamp. Returns `absent` when the load has ended or was not needed.
     /// If the caller can load the key itself, the response can also be `load`.
     case reload(replacing: Stamp, callerCanLoad: Bool)
+    /// Like `get`, but the owner treats the value that has this stamp as a miss, because the caller cannot decode it.
+    case getReplacement(of: Stamp, loadedBy: Loader)
     /// Sends the owner the result of a load. The caller ran the load because the owner had granted it a lease. The content is the loaded
     /// value, or the error's description if the load failed. Returns `ok`, or a stale `value`.
     case endLease(UInt64, replacing: Stamp, LeaseOutcome)

@@ -106,9 +106,9 @@ import Testing
         #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
         let flags: [RequestFlags] = [
             .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-            .staysInRegion, .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
+            .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
         ]
-        #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 27, 28, 29, 30])
+        #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27, 28, 29, 30])
     }
 
     /// Commit 2917800d sends a lease in both the `lease` and the `placement` field.
