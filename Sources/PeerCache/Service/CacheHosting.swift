@@ -71,6 +71,7 @@ struct CacheHosting: Plugin {
                 links.add(known.name, replaces: replaced)
             }
             guard let known = cache.name.withUnsafeBytes({ caches[$0] }) else { continue }
+            caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
             let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
             let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
             // Observers connect to only a few members, so members relay an observer's new caches, and all new dependencies.

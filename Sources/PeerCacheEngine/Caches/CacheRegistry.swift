@@ -8,6 +8,8 @@ package final class CacheRegistry: Sendable {
         /// The valid caches, keyed by the `publicHash` of their name. This index serves requests that carry the name as bytes.
         var byHash: [UInt64: UntypedCache] = [:]
         var firstError: (any Error)?
+        /// The lowest `ackedBy` that any other peer has announced for each cache. Used only for lookups.
+        var announcedAckedBy: [CacheIndex: Int] = [:]
         /// The caches that were replaced, or whose peer was released. They may still be in use.
         var released: [ReleasedCache] = []
 
@@ -40,6 +42,18 @@ package final class CacheRegistry: Sendable {
     }
 
     package func recordError(_ error: any Error) { state.withLock { $0.firstError = $0.firstError ?? error } }
+
+    package func recordAnnouncement(of cache: UntypedCache, ackedBy: Int) {
+        state.withLock { state in
+            state.announcedAckedBy[cache.index] = min(ackedBy, state.announcedAckedBy[cache.index] ?? ackedBy)
+        }
+    }
+
+    /// The fewest confirmations that any owner may have waited for. It is below the cache's own option if a deploy has raised that.
+    func lowestAckedBy(of cache: UntypedCache) -> Int {
+        let announced = state.withLock { $0.announcedAckedBy[cache.index] }
+        return min(cache.ackedBy, announced ?? cache.ackedBy)
+    }
 
     /// Returns the cache with this name if its types match, and otherwise adds a new cache. If the existing cache is untyped, or was
     /// registered only by other peers, the new cache replaces it.

@@ -265,6 +265,10 @@ package final class PendingRemovals: Sendable {
                     _ = try await cache.changing(.keys([key.hash])) {
                         try await PrimaryBackupCache(cache: cache).write(.tombstone(), to: key, olderThan: stamp)
                     }
+                    // The owner waits for no replica here, but a takeover relies on replicas having every removal of such a cache.
+                    if cache.ackedBy > 1 {
+                        guard await cache.removeFromAllReplicas(key, at: stamp.predecessor) else { return false }
+                    }
                 } catch let error as any CodedError where error.kind == .incompatibleCache {
                     return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
                 }

@@ -60,7 +60,7 @@ extension UntypedCache {
     }
 
     /// Repeats an owner's removal under its original stamp, so that newer writes survive. Returns whether all replicas have applied it.
-    private func removeFromAllReplicas(_ key: HashedKey, at stamp: Stamp) async -> Bool {
+    func removeFromAllReplicas(_ key: HashedKey, at stamp: Stamp) async -> Bool {
         let routing = cluster.routing
         let deadline = cluster.makeDeadline()
         let request = message(.replicate(stamp), key: key.bytes, content: Content.tombstone())

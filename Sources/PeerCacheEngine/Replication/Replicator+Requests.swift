@@ -33,7 +33,8 @@ extension Replicator {
     package var slotExchange: SlotExchange {
         let caches = caches.all.map {
             SlotExchange.Cache(
-                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, ackedBy: $0.options.ackedBy, quorumSizes: $0.quorumSizes,
+                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0),
+                quorumSizes: $0.quorumSizes,
                 isReloadable: $0.isReloadable,
                 secret: $0.secret)
         }

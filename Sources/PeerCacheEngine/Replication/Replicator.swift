@@ -174,7 +174,7 @@ package final class Replicator: Sendable {
     private func apply(_ effects: [ReplicaMachine.Effect], _ state: State) {
         if effects.isEmpty { return }
         let caches = caches.all.filter { $0.quorumSizes == nil }.map {
-            (index: $0.index, copies: $0.options.copies, ackedBy: $0.options.ackedBy)
+            (index: $0.index, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
         }
         var lostSlots: [Slot] = []
         for effect in effects {

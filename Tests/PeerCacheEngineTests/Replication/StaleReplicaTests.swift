@@ -120,6 +120,23 @@ import Testing
         }
     }
 
+    @Test func ownerWithALowerAckedByLeavesNothingToMerge() async throws {
+        try await withTestCluster(3) { cluster in
+            let peers = cluster.peers
+            let options = CacheOptions(copies: 3, nearFor: .zero)
+            let beforeDeploy = peers[0].cache("carts", key: Int.self, value: String.self, codec: .utf8, options: options)
+            peers[1...].forEach(Self.register)
+            try await cluster.settle()
+            let keys = try await storeOldValues(count: 1, in: { _ in beforeDeploy }, peers)
+            try await cluster.pause(peers[0])
+            markStale(peers[1], by: peers[0])
+            markStale(peers[2], by: peers[0])
+            try await cluster.kill(peers[0])
+
+            #expect(try await Self.carts(peers[1]).get(keys[0]) == nil)
+        }
+    }
+
     @Test func failedFetchOfALargeValueLosesNothingSilently() async throws {
         try await withTestCluster(3, prepare: { Self.register($0) }) { cluster in
             let peers = cluster.peers
