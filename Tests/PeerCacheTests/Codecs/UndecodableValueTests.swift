@@ -137,6 +137,21 @@ import Testing
         }
     }
 
+    @Test(arguments: [1, 2]) func failedLoadIsNotRepeated(readFrom: Int) async throws {
+        let loadCount = Lock(0)
+        let loader: @Sendable (Int) async throws -> String? = { _ in
+            loadCount.withLock { $0 += 1 }
+            throw SourceDown()
+        }
+        try await withDeploy(readFrom: readFrom, loader: loader) { old, _ in
+            for key in Self.keys {
+                await #expect(throws: (any Error).self) { try await old[0].get(key) }
+            }
+        }
+        let total = loadCount.withLock { $0 }
+        #expect(total == Self.keys.count)
+    }
+
     @Test(arguments: [1, 2]) func valueStaysDuringTheLoadAndAConcurrentSetWins(readFrom: Int) async throws {
         try await withDeploy(readFrom: readFrom, loader: { _ in nil }) { old, new in
             for key in Self.keys {
