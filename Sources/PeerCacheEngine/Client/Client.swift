@@ -20,7 +20,7 @@ extension UntypedCache {
         // The owner has no loader, so it has granted the lease to this peer.
         case .lease(let lease):
             reason = reason ?? lease.miss
-            found = try await load(key, under: lease)
+            found = try await load(key, under: lease, replacing: undecodable)
         }
         recordRead(key, found?.source ?? .absent, reason)
         if let recorder, found == nil, loader == nil { await recorder.limitToCachedAbsence(of: key, in: self) }

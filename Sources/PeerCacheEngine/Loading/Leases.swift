@@ -45,7 +45,8 @@ extension UntypedCache {
     }
 
     /// Loads a key whose owner has no loader, and sends the result to the owner. The owner stores it and answers the waiting readers.
-    package func load(_ key: HashedKey, under lease: LoadLease) async throws -> FoundValue? {
+    /// - Parameter undecodable: The stamp of a value that is of no use to the caller, even if the load fails.
+    package func load(_ key: HashedKey, under lease: LoadLease, replacing undecodable: Stamp?) async throws -> FoundValue? {
         guard let loader else {
             _ = await end(lease, of: key, .abandoned)
             return nil
@@ -60,7 +61,7 @@ extension UntypedCache {
         } catch {
             // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
             let end: LoadLease.Outcome = loads.isShuttingDown ? .abandoned : LoadLease.Outcome(error)
-            guard let fallback = await self.end(lease, of: key, end) else { throw error }
+            guard let fallback = await self.end(lease, of: key, end), fallback.stamp != undecodable else { throw error }
             return fallback
         }
     }
