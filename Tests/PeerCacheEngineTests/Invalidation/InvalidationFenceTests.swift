@@ -89,8 +89,10 @@ import Testing
             let rejectsOldValue = untyped.isInvalidated(old, of: key, by: untyped.invalidationFence(for: key))
             #expect(rejectsOldValue)
 
+            try await caches[1].set(id, "new")
             try await cluster.resume(cluster.peers[2])
             try await eventually("the invalidation is complete") { untyped.pendingRemovals.isIdle }
+            #expect(try await caches[0].get(id) == "new")
         }
     }
 
@@ -111,7 +113,7 @@ import Testing
         }
     }
 
-    @Test func unjournaledWriteLeavesAnInvalidationPending() async throws {
+    @Test func unjournaledWriteTurnsAPendingInvalidationIntoAReplay() async throws {
         try await withTestCluster(1) { cluster in
             let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
             let key = untyped.key(1.keyBytes)
@@ -120,8 +122,10 @@ import Testing
             let beforeWrite = pending.sequenceNumber
             fillJournal(of: untyped)
             defer { untyped.writes.journal.reset() }
+            untyped.writes.journal.record(key, of: untyped, untyped.cluster.makeStamp(above: .zero), at: untyped.cluster.me)
             pending.discard(key, of: untyped, upTo: beforeWrite)
-            #expect(pending.covers(key, of: untyped))
+            #expect(!pending.covers(key, of: untyped))
+            #expect(pending.pendingKeys == [OwnedKey(key, of: untyped)])
         }
     }
 
