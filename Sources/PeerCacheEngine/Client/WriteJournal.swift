@@ -39,7 +39,7 @@ package final class WriteJournal: Sendable {
         let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
         let isRecorded = state.withLock { $0.journal.record(entry, at: owner) }
         guard !isRecorded else { return }
-        pendingRemovals.recordJournalOverflow()
+        pendingRemovals.recordJournalOverflow(of: OwnedKey(key, of: cache), at: stamp)
     }
 
     /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.

@@ -138,10 +138,15 @@ package final class PendingRemovals: Sendable {
     }
 
     /// Records that an acknowledged write did not fit in the journal.
-    func recordJournalOverflow() {
+    func recordJournalOverflow(of key: OwnedKey, at stamp: Stamp) {
         cluster.counters.add(.journalOverflows)
-        state.withLock { state in
+        let endsInvalidation = state.withLock { state -> Bool in
             state.lastOverflowNumber = lastSequenceNumber.add(1, ordering: .relaxed).newValue
+            return state.items[.key(key)] != nil
+        }
+        // A crash of the owner could still bring the invalidated value back, so a replay takes over from the pending invalidation.
+        if endsInvalidation {
+            enqueue(.older(key, than: stamp))
         }
     }
 
@@ -165,8 +170,6 @@ package final class PendingRemovals: Sendable {
     package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned { return }
-        // If the write is not journaled, a crash of its owner can bring the invalidated value back.
-        guard !hasJournalOverflowed(since: lastNumber) else { return }
         change { state in
             let item = Item.key(OwnedKey(key, of: cache))
             if let number = state.items[item], number <= lastNumber { drop(item, &state) }
@@ -255,9 +258,9 @@ package final class PendingRemovals: Sendable {
             switch item {
             case .key(let key):
                 let key = cache.key(key.bytes)
-                let number = sequenceNumber
-                let stamp = try await cache.changing(.keys([key.hash])) { try await cache.consistency.write(.tombstone(), to: key).stamp }
-                try await cache.completeInvalidation(of: key, at: stamp, since: number)
+                try await cache.changing(.keys([key.hash])) {
+                    cache.noteInvalidation(of: key, at: try await cache.consistency.write(.tombstone(), to: key).stamp)
+                }
             case .older(let key, let stamp):
                 do {
                     // The old value was readable again until now, so other values may have been derived from it.
@@ -266,8 +269,9 @@ package final class PendingRemovals: Sendable {
                         try await PrimaryBackupCache(cache: cache).write(.tombstone(), to: key, olderThan: stamp)
                     }
                     // The owner waits for no replica here, but a takeover relies on replicas having every removal of such a cache.
-                    if cache.ackedBy > 1 {
-                        guard await cache.removeFromAllReplicas(key, at: stamp.predecessor) else { return false }
+                    // An invalidated key waits for the replicas too, because its fence can end with the replay.
+                    if cache.ackedBy > 1 || recent.entry(for: key.hash) != nil {
+                        guard await cache.confirmRemovalAtReplicas(of: key, at: stamp.predecessor) else { return false }
                     }
                 } catch let error as any CodedError where error.kind == .incompatibleCache {
                     return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.

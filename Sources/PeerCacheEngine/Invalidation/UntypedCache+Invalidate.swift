@@ -14,7 +14,7 @@ extension UntypedCache {
             let sequenceNumber = pendingRemovals.sequenceNumber
             try await Deadline.limit(to: deadline) {
                 let stamp = try await remove(key).stamp
-                try await completeInvalidation(of: key, at: stamp, since: sequenceNumber)
+                await completeInvalidation(of: key, at: stamp, since: sequenceNumber)
             }
         } catch {
             // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
@@ -47,35 +47,54 @@ extension UntypedCache {
 
     /// Fences a key whose owner has acknowledged its removal.
     ///
-    /// The fence lasts only while the removal is journaled or pending. If the journal has overflowed, this therefore sends the removal to
-    /// all replicas itself, after which the key needs no fence.
+    /// The fence lasts only while the removal is journaled or pending. If the journal has overflowed, this therefore confirms the removal
+    /// at all replicas. If that fails, it queues a replay, because a retry would also remove later writes.
     /// - Parameter sequenceNumber: The ``PendingRemovals/sequenceNumber`` from before the removal.
-    /// - Throws: If a replica may still have the old value. The caller must then keep the invalidation pending.
-    func completeInvalidation(of key: HashedKey, at stamp: Stamp, since sequenceNumber: UInt64) async throws {
+    private func completeInvalidation(of key: HashedKey, at stamp: Stamp, since sequenceNumber: UInt64) async {
         noteInvalidation(of: key, at: stamp)
         guard quorumSizes == nil, copies > 1, pendingRemovals.hasJournalOverflowed(since: sequenceNumber) else { return }
-        guard await removeFromAllReplicas(key, at: stamp) else {
-            throw EngineError(.indeterminate, "The journal is full, and a replica did not acknowledge the removal.")
-        }
+        let isConfirmed = await confirmRemovalAtReplicas(of: key, at: stamp)
+        guard !isConfirmed else { return }
+        pendingRemovals.enqueue(.older(OwnedKey(key, of: self), than: stamp))
+        // Other invalidations may have displaced the fence during the wait.
+        noteInvalidation(of: key, at: stamp)
     }
 
-    /// Repeats an owner's removal under its original stamp, so that newer writes survive. Returns whether all replicas have applied it.
-    func removeFromAllReplicas(_ key: HashedKey, at stamp: Stamp) async -> Bool {
+    /// Returns whether every replica has confirmed that it has no value from before a removal that the owner has applied.
+    func confirmRemovalAtReplicas(of key: HashedKey, at stamp: Stamp) async -> Bool {
         let routing = cluster.routing
         let deadline = cluster.makeDeadline()
-        let request = message(.replicate(stamp), key: key.bytes, content: Content.tombstone())
         for replica in routing.replicas(key.hash, copies: copies) {
-            let status: ResponseStatus?
-            if replica == routing.me {
-                let result: WriteResult = key.withView { apply(.tombstone(version: nil), to: $0, stamp: stamp) }
-                status = ResponseStatus(result)
-            } else {
-                status = await cluster.call(replica, request, timeout: RequestTimeout(deadline), failsIfUnresponsive: true).status
-            }
-            guard let status, WriteConfirmations.Response(status, needsEntry: false) != .missed else { return false }
+            guard await confirmRemoval(of: key, at: stamp, on: replica, until: deadline) else { return false }
         }
         // After a placement change, a new replica may have copied the old value before the removal arrived.
         return !routing.placement.isEmpty && cluster.routing.digest == routing.digest
+    }
+
+    /// A member repeats the removal under its original stamp, so that newer writes survive. An observer only checks the replica's entry,
+    /// because peers disconnect an observer that sends replication requests.
+    private func confirmRemoval(of key: HashedKey, at stamp: Stamp, on replica: PeerID, until deadline: Deadline) async -> Bool {
+        if replica == cluster.me {
+            let result: WriteResult = key.withView { apply(.tombstone(version: nil), to: $0, stamp: stamp) }
+            return WriteConfirmations.Response(ResponseStatus(result), needsEntry: false) != .missed
+        }
+        let request: Message
+        if cluster.isObserver {
+            request = message(.inspect, key: key.bytes)
+        } else {
+            request = message(.replicate(stamp), key: key.bytes, content: Content.tombstone())
+        }
+        let response = await cluster.call(replica, request, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
+        switch response {
+        case .inspected(.stored(let storedStamp, _)):
+            return storedStamp > stamp
+        case .inspected(.missing):
+            return true
+        default:
+            guard let status = response.status else { return false }
+            // If a deploy has changed the cache's types, the replica has no readable value to remove.
+            return status == .incompatible || WriteConfirmations.Response(status, needsEntry: false) != .missed
+        }
     }
 
     func noteInvalidation(of key: HashedKey, at stamp: Stamp) {

@@ -34,9 +34,7 @@ extension Replicator {
         let caches = caches.all.map {
             SlotExchange.Cache(
                 index: $0.index, name: $0.nameBytes, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0),
-                quorumSizes: $0.quorumSizes,
-                isReloadable: $0.isReloadable,
-                secret: $0.secret)
+                quorumSizes: $0.quorumSizes, isReloadable: $0.isReloadable, secret: $0.secret)
         }
         let routing = cluster.routing
         return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: cluster.clock.tick()) {
