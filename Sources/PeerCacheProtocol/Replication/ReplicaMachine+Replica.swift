@@ -114,7 +114,8 @@ extension ReplicaMachine {
             states[slot].copy?.isStale = true
             // A peer reports itself if it was declared dead. Other peers have then confirmed writes in its place.
             let wasReplica = copy.isStale ? copy.wasReplicaThroughout : copy.isComplete
-            states[slot].copy?.wasReplicaThroughout = wasReplica && reporter != me
+            let wasReplicaThroughout = wasReplica && reporter != me
+            states[slot].copy?.wasReplicaThroughout = wasReplicaThroughout
             states[slot].needsTransfer = true
             if states[slot].rank == 0 { affectsTakeover = true } else { replicated.append(slot) }
         }
