@@ -132,7 +132,8 @@ import Testing
                     return nil
                 }
                 _ = try? await cancelled
-                #expect(try await new.getIfPresent(key) == "team")
+                let kept = try await new.getIfPresent(key)
+                #expect(kept == "team")
             }
         }
     }
