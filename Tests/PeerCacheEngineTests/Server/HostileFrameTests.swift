@@ -14,21 +14,21 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
 /// Sends random and mutated frames to a peer over a real socket. Each connection must get a response or be closed, and the peer must keep
 /// serving.
 ///
-/// `PEERCACHE_HOSTILE_FRAMES` sets the number of frames. If it is set, the test assumes that no other tests run in the process, and also
+/// `PEERCACHE_HOSTILE_FRAMES` sets the number of frames. The test assumes that no other tests run in the process, and also
 /// checks the process's memory use. For example: `PEERCACHE_HOSTILE_FRAMES=100000 swift test -c release --filter Hostile`.
 ///
-/// The peer needs minutes to declare the frames' fake members dead, so the test runs only on request and with the other seed sweeps.
+/// The peer needs minutes to declare the frames' fake members dead, so the test runs only on request and in CI.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(40))) struct HostileFrameTests {
     static let cluster = "hostile"
-    /// The number of concurrent connections. It is low by default, because other tests run at the same time and have deadlines.
-    static let lanes = requestedFrames == nil ? 2 : 8
+    /// The number of concurrent connections.
+    static let lanes = 8
     static let residentGrowthMax = 32 << 20
 
-    private var frames: Int { requestedFrames ?? 4_000 }
+    private var frames: Int { requestedFrames ?? 0 }
     private let rounds = 10
 
     @Test(
-        .enabled(if: Seeds.sweepsAll || requestedFrames != nil, "Set PEERCACHE_HOSTILE_FRAMES or PEERCACHE_TESTS=all."),
+        .enabled(if: requestedFrames != nil, "Set PEERCACHE_HOSTILE_FRAMES."),
         arguments: Seeds.chosen(1...1))
     func framesAreAnsweredOrCloseTheConnection(seed: UInt64) async throws {
         print("hostile frames: \(frames), PEERCACHE_SEED=\(seed)")
@@ -52,7 +52,7 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
             print("hostile frames: \(totals), resident at the start \(resident ?? 0), at the end \(residentBytes() ?? 0)")
             #expect(totals.hung == 0 && totals.refused == 0, "PEERCACHE_SEED=\(seed)")
             #expect(totals.frames >= frames / 10 * 9)
-            if requestedFrames != nil, let resident, let now = residentBytes() {
+            if let resident, let now = residentBytes() {
                 #expect(now - resident < Self.residentGrowthMax, "from \(resident) to \(now) bytes, PEERCACHE_SEED=\(seed)")
             }
             try await attack.expectRecovery()
