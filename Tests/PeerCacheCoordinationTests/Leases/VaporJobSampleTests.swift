@@ -12,7 +12,7 @@ private protocol LifecycleHandler {
     func shutdownAsync(_ app: Application) async
 }
 
-/// Stands in for the parts of Vapor's `Application` that the sample uses.
+/// A stub of the parts of Vapor's `Application` that the sample uses.
 private final class Application {
     struct Environment {
         let arguments: [String]
