@@ -5,6 +5,9 @@ import PackageDescription
 let traits: Set<Package.Dependency.Trait> =
     Context.environment["PEERCACHE_CI"] == nil ? ["Lua", "Zstd"] : [.defaults, "Hummingbird", "Lua", "Zstd"]
 
+// CI takes no timings from `peercache-bench`, which is the costliest module to optimise.
+let benchSettings: [SwiftSetting] = Context.environment["PEERCACHE_CI"] == nil ? [] : [.unsafeFlags(["-Onone"])]
+
 let package = Package(
     name: "Benchmarks",
     platforms: [.macOS(.v15)],
@@ -36,7 +39,8 @@ let package = Package(
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-            ]),
+            ],
+            swiftSettings: benchSettings),
         // Counts allocations by interposing malloc.
         .target(name: "CAllocations"),
         .executableTarget(
