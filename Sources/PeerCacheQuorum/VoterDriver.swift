@@ -201,24 +201,23 @@ package final class VoterDriver: Plugin {
     private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
         let sizes = voter.votes.quorumSizes
         replicas.voterSlots[sizes] = voter.machine.storedSlots
+        let indices = caches.all.filter { $0.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {
-            case .adopt(let slot): replicator.store.beginTransfer(slot, caches.all.filter { $0.quorumSizes == sizes }.map(\.index))
-            case .discard(let slot): replicator.discard(slot, replicas) { $0.quorumSizes == sizes }
+            case .adopt(let slot): replicator.store.beginTransfer(slot, indices)
+            case .discard(let slot): replicator.discard(slot, replicas, of: indices)
             case .reset(let slot):
                 // Raise the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
                 let stamp = cluster.makeStamp(above: .zero)
-                let droppedCaches = Set(caches.all.filter { $0.quorumSizes == sizes }.map(\.index))  // Used only for lookups.
                 for bucket in BucketIndex.all(of: slot) {
-                    let watermark = { (cache: CacheIndex) in droppedCaches.contains(cache) ? stamp : .zero }
+                    let watermark = { (cache: CacheIndex) in indices.contains(cache) ? stamp : .zero }
                     replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
                     replicator.store.raiseWatermark(of: bucket, to: stamp, cacheWatermark: watermark)
                 }
             case .votes(let slots):
-                let caches = caches.byIndex
                 var new = slots
                 new.subtract(voter.published)
-                for slot in new.slots { replicator.store.endTransfer(slot) { caches[$0]?.quorumSizes == sizes } }
+                for slot in new.slots { replicator.store.endTransfer(slot) { indices.contains($0) } }
                 publish(slots, &voter)
             case .call, .synchronize: break
             }

@@ -176,12 +176,13 @@ package final class Replicator: Sendable {
         let caches = caches.all.filter { $0.quorumSizes == nil }.map {
             (index: $0.index, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
         }
+        let indices = caches.map(\.index)
         var lostSlots: [Slot] = []
         for effect in effects {
             switch effect {
             case .store(let slot, .discard):
                 replicaFlags[slot] = 0
-                discard(slot, state) { $0.quorumSizes == nil }
+                discard(slot, state, of: indices)
             case .store(let slot, let change):
                 replicaFlags[slot] = 1
                 store.apply(change, to: slot, caches: caches)
@@ -194,10 +195,9 @@ package final class Replicator: Sendable {
         if !lostSlots.isEmpty { coherence.stoppedServing(lostSlots) }
     }
 
-    /// Discards the selected caches' entries from a slot. If no primary-backup or strict cache needs the slot, frees the whole slot.
-    package func discard(_ slot: Slot, _ state: State, where shouldDrop: (UntypedCache) -> Bool) {
+    /// Discards the given caches' entries from a slot. If no primary-backup or strict cache needs the slot, frees the whole slot.
+    package func discard(_ slot: Slot, _ state: State, of droppedCaches: [CacheIndex]) {
         guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else { return store.release(slot) }
-        let droppedCaches = Set(caches.all.filter(shouldDrop).map(\.index))  // Used only for lookups.
         if !droppedCaches.isEmpty { store.release(slot) { droppedCaches.contains($0) } }
     }
 

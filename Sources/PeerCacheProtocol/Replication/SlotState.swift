@@ -39,6 +39,12 @@ package struct SlotCopy: Hashable, Sendable {
     package init(origin: UInt64 = 0, term: UInt64 = 0, rank: UInt8 = 0, isComplete: Bool = false, isLastOwner: Bool = false) {
         (self.origin, self.term, self.rank, self.isComplete, self.isLastOwner) = (origin, term, rank, isComplete, isLastOwner)
     }
+
+    /// Hashes only the properties that usually tell copies apart, because each ``SlotReport`` hashes thousands of them.
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(term)
+        hasher.combine(rank)
+    }
 }
 
 /// What requests may do with this peer's copy of a slot.
