@@ -11,6 +11,8 @@ public struct Singleton: Service, Sendable {
     private static let pollNanoseconds: Int64 = 250_000_000
     /// How long an instance waits before it competes again, after its work has ended by itself.
     private static let restartDelay = Duration.seconds(5)
+    /// How long cancelled work may continue before a warning is logged.
+    private static let cancellationWarningDelay = Duration.seconds(2)
 
     /// Why the holder stopped running the work.
     private enum Ending: Sendable { case shutdown, shutdownTimedOut, leaseLost, returned, threw(any Error) }
@@ -226,8 +228,20 @@ public struct Singleton: Service, Sendable {
             group.cancelAll()
             let ending = cause(of: firstResult, under: lease)
             report(ending)
+            await waitForCancelledWork(in: &group)
             return ending
         }
+    }
+
+    /// The wait has no time limit, because releasing the lease would let another instance start while the work still runs.
+    private func waitForCancelledWork(in group: inout TaskGroup<Ending>) async {
+        // An unstructured task ignores the caller's cancellation.
+        let warning = Task {
+            try await ClusterClock.sleep(for: Self.cancellationWarningDelay)
+            log(.warning, "Singleton's work ignores cancellation, which blocks a shutdown; call `Task.checkCancellation()` in its loops")
+        }
+        await group.waitForAll()
+        warning.cancel()
     }
 
     /// Work that ends in response to a shutdown or a lost lease has not failed, so this returns the underlying cause.
@@ -246,7 +260,12 @@ public struct Singleton: Service, Sendable {
         switch ending {
         case .shutdown: log(.info, "Singleton is stopping on this instance")
         case .shutdownTimedOut:
-            log(.info, "Cancelling the singleton's work after `shutdownTimeout`; to end it cleanly, check `Task.isShuttingDownGracefully`")
+            log(
+                .info,
+                """
+                Cancelling the singleton's work after `shutdownTimeout`; to end it sooner, check `Task.isShuttingDownGracefully`, \
+                and sleep inside `cancelWhenGracefulShutdown`
+                """)
         case .leaseLost:
             status.events.add(.leaseLost)
             log(.warning, "Singleton lost its lease; cancelling the work")

@@ -77,6 +77,30 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         }
     }
 
+    @Test func interruptedSleepDoesNotDelayTheShutdown() async throws {
+        let peer = try CachePeer.alone()
+        let singleton = peer.singleton("job", shutdownTimeout: .seconds(30)) {
+            try await cancelWhenGracefulShutdown { try await ClusterClock.sleep(for: .seconds(60)) }
+        }
+        let start = ClusterClock.monotonicNanoseconds
+        try await withService(singleton) { _ in }
+        #expect(elapsed(since: start) < .seconds(2))
+        #expect(peer.metric("singleton_failures_total", "job") == 0)
+    }
+
+    @Test(arguments: [(seconds: 1, warningCount: 0), (seconds: 10, warningCount: 1)])
+    func workThatOutlastsItsCancellationIsReported(seconds: Int, warningCount: Int) async throws {
+        let peer = try CachePeer.alone { $0.logger = log.logger }
+        let singleton = peer.singleton("job") {
+            await waitForCancellation()
+            try await Task { try await ClusterClock.sleep(for: .seconds(seconds)) }.value
+        }
+        try await withService(singleton) { _ in }
+        try await ClusterClock.sleep(for: .seconds(10))
+        let warnings = log.lines.filter { $0.contains("ignores cancellation") }
+        #expect(warnings.count == warningCount)
+    }
+
     @Test func cancellationDoesNotWaitForTheShutdownTimeout() async throws {
         let peer = try CachePeer.alone()
         let singleton = peer.singleton("job", shutdownTimeout: .seconds(30)) { await waitForCancellation() }
