@@ -17,7 +17,10 @@ enum DependencyWarning: Hashable, Sendable {
             if it reads them in a future or a detached task, use `LoaderContext`
             """
         case .tooManyBatchInputs:
-            "A batch loader read too many inputs to track, so any change to an input cache invalidates its values; lower `batch`"
+            """
+            A batch loader read too many inputs to track, so any change to an input cache invalidates its values; \
+            lower `batch` until one call reads fewer than \(ValueTags.countMax) keys and tags
+            """
         }
     }
 }
