@@ -73,7 +73,7 @@ import Testing
         // May be briefly stale. A lost value is loaded again.
         let users = peer.cache("users", key: Int.self, value: User.self) { id in try await database.user(id) }
 
-        // A write survives the crash of one instance.
+        // A write survives the crash of one instance out of three or more.
         let visits = peer.cache("visits", key: String.self, value: Int.self, options: .cacheOnly())
 
         // Never stale, but unavailable without a quorum.
