@@ -108,8 +108,17 @@ extension Shard {
         // If the key's own removal raised the watermark, that removal is the better explanation.
         let earlier = order.removalCauses.last(hash)?.cause
         if earlier == nil || earlier == .released {
-            order.removalCauses.insert(hash, .notStored, now: now)
+            rememberUnstoredValue(hash: hash, .notStored, now: now)
         }
+    }
+
+    /// Remembers why a value was never stored. A shard that has not held any value yet must first allocate its table.
+    mutating func rememberUnstoredValue(hash: UInt32, _ cause: RemovalCause, now: Tick) {
+        order.removalCauses.reserveCapacity(entries: 1)
+        if order.removalCauses.isResizeDue {
+            order.resizeUnlessRefused(BudgetedMemory(shared))
+        }
+        order.removalCauses.insert(hash, cause, now: now)
     }
 
     /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.

@@ -39,6 +39,17 @@ import Testing
         }
     }
 
+    @Test(arguments: [true, false]) func dropInAnEmptyShardIsRecorded(isTooLarge: Bool) throws {
+        let fixture = try StoreFixture(limit: 4 << 20)
+        let key = fixture.key("first")
+        if isTooLarge {
+            fixture.apply(key, StoreFixture.stamp(1), bytes: 1 << 20)
+        } else {
+            fixture.store.recordFailedTransfer(of: key.id, now: StoreFixture.now)
+        }
+        #expect(fixture.store.past(key.id, key.bytes, now: StoreFixture.now)?.cause == .notStored)
+    }
+
     @Test func expiryIsRecorded() throws {
         try expectDrop(.expired) { fixture, _ in _ = fixture.store.expire(now: StoreFixture.now.later(by: 2_000), entriesMax: .max) }
     }
