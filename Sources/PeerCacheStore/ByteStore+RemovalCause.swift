@@ -108,12 +108,12 @@ extension Shard {
         // If the key's own removal raised the watermark, that removal is the better explanation.
         let earlier = order.removalCauses.last(hash)?.cause
         if earlier == nil || earlier == .released {
-            rememberUnstoredValue(hash: hash, .notStored, now: now)
+            recordUnstoredValue(hash: hash, .notStored, now: now)
         }
     }
 
-    /// Remembers why a value was never stored. A shard that has not held any value yet must first allocate its table.
-    mutating func rememberUnstoredValue(hash: UInt32, _ cause: RemovalCause, now: Tick) {
+    /// Records why a value was never stored. A shard that has held no value first allocates its table, and skips the record if that fails.
+    mutating func recordUnstoredValue(hash: UInt32, _ cause: RemovalCause, now: Tick) {
         order.removalCauses.reserveCapacity(entries: 1)
         if order.removalCauses.isResizeDue {
             order.resizeUnlessRefused(BudgetedMemory(shared))

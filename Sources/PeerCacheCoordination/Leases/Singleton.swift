@@ -233,12 +233,17 @@ public struct Singleton: Service, Sendable {
         }
     }
 
-    /// The wait has no time limit, because releasing the lease would let another instance start while the work still runs.
+    /// The wait has no time limit, because releasing a valid lease would let another instance start while the work still runs.
     private func waitForCancelledWork(in group: inout TaskGroup<Ending>) async {
         // An unstructured task ignores the caller's cancellation.
         let warning = Task {
             try await ClusterClock.sleep(for: Self.cancellationWarningDelay)
-            log(.warning, "Singleton's work ignores cancellation, which blocks a shutdown; call `Task.checkCancellation()` in its loops")
+            log(
+                .warning,
+                """
+                Singleton's work is still running after cancellation, so it can block a shutdown or overlap with another instance; \
+                call `Task.checkCancellation()` in its loops
+                """)
         }
         await group.waitForAll()
         warning.cancel()

@@ -8,7 +8,7 @@ final class RateLimitServer: Plugin, MetricSource {
 
     let limiters = NamedStates<LocalCounts>()
     let firstSettings = FirstSettings(
-        warning: "Rate limiters with the same name have different settings, and can reset each other's counts; give each limiter its own name")
+        warning: "Rate limiters with the same name have different settings, which can reset their counts; give each limiter its own name")
     private let callers: RemoteCallers
 
     init(callers: RemoteCallers) { self.callers = callers }

@@ -19,7 +19,7 @@ enum DependencyWarning: Hashable, Sendable {
         case .tooManyBatchInputs:
             """
             A batch loader read too many inputs to track, so any change to an input cache invalidates its values; \
-            lower `batch` until one call reads fewer than \(ValueTags.countMax) keys and tags
+            lower `batch` until one call depends on well under \(ValueTags.countMax) keys and tags, including indirect inputs
             """
         }
     }

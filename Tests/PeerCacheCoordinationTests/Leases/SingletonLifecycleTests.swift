@@ -97,7 +97,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
         }
         try await withService(singleton) { _ in }
         try await ClusterClock.sleep(for: .seconds(10))
-        let warnings = log.lines.filter { $0.contains("ignores cancellation") }
+        let warnings = log.lines.filter { $0.contains("still running after cancellation") }
         #expect(warnings.count == warningCount)
     }
 
