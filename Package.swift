@@ -64,7 +64,10 @@ let hummingbird = [
 let cTargets: [Target] = [
     .systemLibrary(name: "CPeerCacheXXHash", pkgConfig: "libxxhash", providers: [.apt(["libxxhash-dev"]), .brew(["xxhash"])]),
     .systemLibrary(
-        name: "CPeerCacheProtobuf", pkgConfig: "libprotobuf-c", providers: [.apt(["libprotobuf-c-dev"]), .brew(["protobuf-c"])]),
+        name: "CPeerCacheProtobuf",
+        pkgConfig: "libprotobuf-c",
+        providers: [.apt(["libprotobuf-c-dev"]), .brew(["protobuf-c"])]
+    ),
     .systemLibrary(name: "CPeerCacheLua", pkgConfig: "lua5.1", providers: [.apt(["liblua5.1-0-dev"])]),
     .systemLibrary(name: "CPeerCacheZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
     .target(name: "CPeerCacheWire", dependencies: ["CPeerCacheProtobuf"], exclude: ["peer.proto"]),
@@ -73,8 +76,10 @@ let cTargets: [Target] = [
     .target(name: "CPeerCacheThreadNumber"),
     .target(name: "CPeerCacheThreadStack"),
     .target(
-        name: "CPeerCacheRedis", dependencies: [.target(name: "CPeerCacheLua", condition: .when(traits: ["Lua"]))],
-        cSettings: [.define("PEERCACHE_LUA", .when(traits: ["Lua"]))]),
+        name: "CPeerCacheRedis",
+        dependencies: [.target(name: "CPeerCacheLua", condition: .when(traits: ["Lua"]))],
+        cSettings: [.define("PEERCACHE_LUA", .when(traits: ["Lua"]))]
+    ),
 ]
 for target in cTargets { target.path = "Sources/C/\(target.name)" }
 
@@ -96,7 +101,8 @@ let modules: [Target] = [
             "CPeerCacheLibcrypto", "CPeerCacheServiceRecords", "PeerCacheProtocol", nio("NIOTLS", trait: "TLS"),
             product("NIOSSL", of: "swift-nio-ssl", trait: "TLS"), product("Crypto", of: "swift-crypto", trait: "SwiftCrypto"),
             product("DequeModule", of: "swift-collections"), tracing,
-        ]),
+        ]
+    ),
     .target(name: "PeerCacheRPC", dependencies: ["PeerCacheTransport", "CPeerCacheThreadNumber", nio("NIOCore"), logging, tracing]),
     .target(name: "PeerCacheEngine", dependencies: ["PeerCacheRPC", "PeerCacheNearCache", metrics]),
     .target(name: "PeerCacheTier", dependencies: ["PeerCacheEngine", "PeerCacheRedisClient"]),
@@ -110,7 +116,8 @@ let modules: [Target] = [
             nio("NIOFoundationEssentialsCompat"), metrics, lifecycle, configuration,
             product("SwiftProtobuf", of: "swift-protobuf", trait: "SwiftProtobuf"),
             .target(name: "CPeerCacheZstd", condition: .when(traits: ["Zstd"])),
-        ]),
+        ]
+    ),
     .target(name: "PeerCacheCoordination", dependencies: ["PeerCache", lifecycle, product("DequeModule", of: "swift-collections")]),
     .target(name: "PeerCacheRedis", dependencies: sockets + ["CPeerCacheRedis", "PeerCache", lifecycle]),
     .target(name: "PeerCacheHummingbird", dependencies: hummingbird + ["PeerCache", "PeerCacheCoordination", nio("NIOCore")]),
@@ -121,7 +128,8 @@ let modules: [Target] = [
         dependencies: [
             "PeerCache", "PeerCacheRedis", logging, lifecycle, configuration, unixSignals,
             product("ArgumentParser", of: "swift-argument-parser", trait: "Node"),
-        ]),
+        ]
+    ),
 ]
 
 let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools"])
@@ -133,7 +141,8 @@ let testSupport: [Target] = [
     .target(name: "PeerCacheWireSamples", dependencies: ["PeerCacheProtocol"]),
     .target(
         name: "PeerCacheTestRuntime",
-        dependencies: ["PeerCacheTransport", nio("NIOCore"), nio("NIOPosix"), product("HeapModule", of: "swift-collections")]),
+        dependencies: ["PeerCacheTransport", nio("NIOCore"), nio("NIOPosix"), product("HeapModule", of: "swift-collections")]
+    ),
 ]
 
 // These helpers are test targets, because they import Swift Testing and the library's internals.
@@ -147,15 +156,19 @@ for target in testSupport + testHelpers { target.path = "Tests/Support/\(target.
 let testPrograms: [Target] = [
     .target(name: "CPeerCacheClockShift"),
     .executableTarget(
-        name: "peercache-member", dependencies: ["CPeerCacheClockShift", "PeerCacheCoordination", logging, lifecycle, unixSignals]),
+        name: "peercache-member",
+        dependencies: ["CPeerCacheClockShift", "PeerCacheCoordination", logging, lifecycle, unixSignals]
+    ),
     .executableTarget(name: "peercache-redis-test", dependencies: ["PeerCacheRedis", logging]),
     .target(name: "PeerCacheFuzz", dependencies: ["PeerCacheRedis", "PeerCacheTestTools", "PeerCacheWireSamples", nio("NIOCore")]),
 ]
 for target in testPrograms { target.path = "Tests/Integration/Sources/\(target.name)" }
 
 let benchSupport = Target.target(
-    name: "PeerCacheBenchSupport", dependencies: ["PeerCacheSimulation", "PeerCacheRedisClient", nio("NIOCore"), nio("NIOPosix")],
-    path: "Benchmarks/Support")
+    name: "PeerCacheBenchSupport",
+    dependencies: ["PeerCacheSimulation", "PeerCacheRedisClient", nio("NIOCore"), nio("NIOPosix")],
+    path: "Benchmarks/Support"
+)
 
 func tests(of module: String, _ dependencies: Target.Dependency...) -> Target {
     .testTarget(name: "\(module)Tests", dependencies: [.target(name: module), "PeerCacheTestTraits"] + dependencies)
@@ -184,13 +197,16 @@ let testTargets: [Target] = [
     tests(of: "PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTestSupport", nio("NIOEmbedded"), nio("NIOPosix")),
     .testTarget(name: "PeerCacheNodeTests", dependencies: ["peercache-node", "PeerCacheTestTraits"]),
     .testTarget(
-        name: "PeerCacheProcessTests", dependencies: sockets + ["PeerCacheSimulation", "PeerCacheTesting", "PeerCacheWireSamples"],
-        path: "Tests/Integration/Tests/PeerCacheProcessTests"),
+        name: "PeerCacheProcessTests",
+        dependencies: sockets + ["PeerCacheSimulation", "PeerCacheTesting", "PeerCacheWireSamples"],
+        path: "Tests/Integration/Tests/PeerCacheProcessTests"
+    ),
     // Programs written for released versions. Like user code, they see only the public API and get no special build settings.
     .testTarget(
         name: "PeerCacheReleasedTests",
         dependencies: ["PeerCacheHummingbird", "PeerCacheRedis", "PeerCacheTesting", "PeerCacheTestTraits", metricsTestKit],
-        packageAccess: false),
+        packageAccess: false
+    ),
 ]
 
 package.targets = cTargets + pureModules + modules + testSupport + testHelpers + testPrograms + testTargets + [benchSupport]

@@ -40,7 +40,8 @@ let package = Package(
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ],
-            swiftSettings: benchSettings),
+            swiftSettings: benchSettings
+        ),
         // Counts allocations by interposing malloc.
         .target(name: "CAllocations"),
         .executableTarget(
@@ -51,13 +52,15 @@ let package = Package(
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
+            ]
+        ),
         .executableTarget(
             name: "peercache-sim",
             dependencies: [
                 .product(name: "_PeerCacheBenchSupport", package: "PeerCache"),
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ]),
+            ]
+        ),
     ],
     swiftLanguageModes: [.v6]
 )

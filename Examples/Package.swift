@@ -46,7 +46,8 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-            ]),
+            ]
+        ),
         .executableTarget(
             name: "demo",
             dependencies: [
@@ -60,14 +61,16 @@ let package = Package(
                 .product(name: "Subprocess", package: "swift-subprocess"),
                 .product(name: "SystemPackage", package: "swift-system"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-            ]),
+            ]
+        ),
         .executableTarget(
             name: "pages",
             dependencies: [
                 .product(name: "PeerCache", package: "PeerCache"),
                 .product(name: "PeerCacheHummingbird", package: "PeerCache"),
                 .product(name: "Hummingbird", package: "hummingbird"),
-            ]),
+            ]
+        ),
         // The code shown in existing-application.md.
         .executableTarget(
             name: "existing",
@@ -75,14 +78,16 @@ let package = Package(
                 .product(name: "PeerCache", package: "PeerCache"),
                 .product(name: "PeerCacheHummingbird", package: "PeerCache"),
                 .product(name: "Hummingbird", package: "hummingbird"),
-            ]),
+            ]
+        ),
         .executableTarget(name: "QuickStart", dependencies: [.product(name: "PeerCache", package: "PeerCache")]),
         // The code shown in tutorial.md.
         .executableTarget(
             name: "tutorial",
             dependencies: [
                 .product(name: "PeerCache", package: "PeerCache"), .product(name: "Hummingbird", package: "hummingbird"),
-            ]),
+            ]
+        ),
     ],
     swiftLanguageModes: [.v6]
 )

@@ -29,19 +29,27 @@ public final class PolicySimulation {
         hashSeed = seed
         self.policy =
             switch policy {
-            case .lru: EvictionPolicy(.lru)
-            case .tinyLFU: EvictionPolicy(.tinyLFU, entriesExpected: entriesExpected)
+            case .lru:
+                EvictionPolicy(.lru)
+            case .tinyLFU:
+                EvictionPolicy(.tinyLFU, entriesExpected: entriesExpected)
             }
-        while self.policy.isResizeDue { self.policy.resize(memory) }
+        while self.policy.isResizeDue {
+            self.policy.resize(memory)
+        }
     }
 
-    deinit { policy.releaseMemory(memory) }
+    deinit {
+        policy.releaseMemory(memory)
+    }
 
     /// Simulates a read. A miss inserts an entry of the given size, unless the size exceeds the capacity. A hit does not change the size of
     /// the cached entry.
     /// - Returns: Whether the read was a hit.
     public func request(id: Int, size: Int) -> Bool {
-        if id >= handles.count { handles.append(contentsOf: repeatElement(0, count: id + 1 - handles.count)) }
+        if id >= handles.count {
+            handles.append(contentsOf: repeatElement(0, count: id + 1 - handles.count))
+        }
         if handles[id] != 0 {
             policy.hit(handles[id], era: clock.era, entries)
             return true
@@ -49,7 +57,9 @@ public final class PolicySimulation {
         guard size <= capacity else { return false }
         while policy.cost + size > capacity {
             let victim = policy.victim(incoming: size, era: clock.era, entries)
-            if victim == 0 { return false }
+            if victim == 0 {
+                return false
+            }
             policy.removed(victim, entries)
             handles[entries.remove(victim)] = 0
         }
@@ -57,7 +67,9 @@ public final class PolicySimulation {
         handles[id] = handle
         clock.inserted(entries: policy.count + 1)
         policy.inserted(handle, explicit: false, era: clock.era, entries)
-        if policy.isResizeDue { policy.resize(memory) }
+        if policy.isResizeDue {
+            policy.resize(memory)
+        }
         return false
     }
 
@@ -73,10 +85,15 @@ public final class PolicySimulation {
 /// The array-backed entry storage on which the simulated policy operates. Handle 0 means no entry.
 private final class SimulatedEntries: PolicyEntries {
     struct Entry {
-        var id = 0, cost = 0
-        var hash: UInt32 = 0, newer: UInt32 = 0, older: UInt32 = 0
-        var state: UInt8 = 0, era: UInt8 = 0
+        var id = 0
+        var cost = 0
+        var hash: UInt32 = 0
+        var newer: UInt32 = 0
+        var older: UInt32 = 0
+        var state: UInt8 = 0
+        var era: UInt8 = 0
     }
+
     private var all = [Entry()]
     private var free: [UInt32] = []
 
@@ -96,19 +113,53 @@ private final class SimulatedEntries: PolicyEntries {
         return all[Int(handle)].id
     }
 
-    func hash(_ handle: UInt32) -> UInt32 { all[Int(handle)].hash }
-    func cost(_ handle: UInt32) -> Int { all[Int(handle)].cost }
-    func newer(_ handle: UInt32) -> UInt32 { all[Int(handle)].newer }
-    func older(_ handle: UInt32) -> UInt32 { all[Int(handle)].older }
-    func setNewer(_ handle: UInt32, _ other: UInt32) { all[Int(handle)].newer = other }
-    func setOlder(_ handle: UInt32, _ other: UInt32) { all[Int(handle)].older = other }
-    func state(_ handle: UInt32) -> UInt8 { all[Int(handle)].state }
-    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) { all[Int(handle)].state = all[Int(handle)].state & ~mask | bits & mask }
-    func era(_ handle: UInt32) -> UInt8 { all[Int(handle)].era }
-    func setEra(_ handle: UInt32, _ era: UInt8) { all[Int(handle)].era = era }
+    func hash(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].hash
+    }
+
+    func cost(_ handle: UInt32) -> Int {
+        all[Int(handle)].cost
+    }
+
+    func newer(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].newer
+    }
+
+    func older(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].older
+    }
+
+    func setNewer(_ handle: UInt32, _ other: UInt32) {
+        all[Int(handle)].newer = other
+    }
+
+    func setOlder(_ handle: UInt32, _ other: UInt32) {
+        all[Int(handle)].older = other
+    }
+
+    func state(_ handle: UInt32) -> UInt8 {
+        all[Int(handle)].state
+    }
+
+    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+        all[Int(handle)].state = all[Int(handle)].state & ~mask | bits & mask
+    }
+
+    func era(_ handle: UInt32) -> UInt8 {
+        all[Int(handle)].era
+    }
+
+    func setEra(_ handle: UInt32, _ era: UInt8) {
+        all[Int(handle)].era = era
+    }
 }
 
 private struct HeapMemory: PolicyMemory {
-    func allocate(bytes: Int) -> UnsafeMutableRawPointer? { .allocate(byteCount: bytes, alignment: 64) }
-    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) { memory.deallocate() }
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
+        .allocate(byteCount: bytes, alignment: 64)
+    }
+
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        memory.deallocate()
+    }
 }

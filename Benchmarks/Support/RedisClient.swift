@@ -15,8 +15,16 @@ public struct RedisClient: Sendable {
     /// Reads several keys in one round trip.
     public func get(_ keys: [String]) async throws -> [[UInt8]?] {
         var commands = RedisCommands()
-        for key in keys { commands.append("GET", key) }
-        return try await connection.send(commands).map { if case .bytes(let bytes) = $0 { bytes } else { nil } }
+        for key in keys {
+            commands.append("GET", key)
+        }
+        return try await connection.send(commands).map {
+            if case .bytes(let bytes) = $0 {
+                bytes
+            } else {
+                nil
+            }
+        }
     }
 
     /// Stores a value that expires after `seconds`.

@@ -8,12 +8,15 @@ internal import PeerCacheStore
 public final class StoreSubject: Sendable {
     /// The eviction policy that applies when the store reaches its limit.
     public enum Policy: String, Sendable, CaseIterable {
-        case lru, tinyLFU
+        case lru
+        case tinyLFU
 
         var kind: PolicyKind {
             switch self {
-            case .lru: .lru
-            case .tinyLFU: .tinyLFU
+            case .lru:
+                .lru
+            case .tinyLFU:
+                .tinyLFU
             }
         }
     }
@@ -28,13 +31,21 @@ public final class StoreSubject: Sendable {
         store = try ByteStore(limit: limit, policy: policy.kind, shards: nil)
         cache = try store.register("bench")
         let bytes = (0..<HashSecret.byteCount).map { UInt8(truncatingIfNeeded: ($0 &* 167 &+ 13) ^ Int(truncatingIfNeeded: seed)) }
-        guard let secret = HashSecret(bytes) else { throw StoreError.limitTooSmall(bytes: 0, minimum: 0) }
+        guard let secret = HashSecret(bytes) else {
+            throw StoreError.limitTooSmall(bytes: 0, minimum: 0)
+        }
         self.secret = secret
-        for index in 0..<Slot.count { if let slot = Slot(index: index) { store.adopt(slot) } }
+        for index in 0..<Slot.count {
+            if let slot = Slot(index: index) {
+                store.adopt(slot)
+            }
+        }
     }
 
     /// Returns the unseeded hash of a key, which anyone can compute. The store's own hash depends on a secret.
-    public static func unseededHash(_ key: [UInt8]) -> UInt64 { key.withUnsafeBytes { publicHash($0) } }
+    public static func unseededHash(_ key: [UInt8]) -> UInt64 {
+        key.withUnsafeBytes { publicHash($0) }
+    }
 
     // MARK: Batches
 
@@ -44,40 +55,59 @@ public final class StoreSubject: Sendable {
     ///   - destination: The buffer into which each value is copied.
     /// - Returns: The number of misses.
     public func copy(
-        _ numbers: UnsafeBufferPointer<UInt32>, of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
-        into destination: UnsafeMutableRawBufferPointer, milliseconds: UInt64
+        _ numbers: UnsafeBufferPointer<UInt32>,
+        of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
+        into destination: UnsafeMutableRawBufferPointer,
+        milliseconds: UInt64
     ) -> Int {
         let now = Tick(milliseconds: milliseconds)
         var misses = 0
-        for number in numbers where !read(keys[Int(number)], into: destination, now: now) { misses &+= 1 }
+        for number in numbers where !read(keys[Int(number)], into: destination, now: now) {
+            misses &+= 1
+        }
         return misses
     }
 
     /// Writes the key for each element of `numbers`, in order. The writes have no TTL, and count as explicit writes rather than loads.
     /// - Returns: The number of values that could not be stored.
     public func set(
-        _ numbers: UnsafeBufferPointer<UInt32>, of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>, value: UnsafeRawBufferPointer,
+        _ numbers: UnsafeBufferPointer<UInt32>,
+        of keys: UnsafeBufferPointer<UnsafeRawBufferPointer>,
+        value: UnsafeRawBufferPointer,
         milliseconds: UInt64
     ) -> Int {
-        let now = Tick(milliseconds: milliseconds), time = milliseconds << 16
+        let now = Tick(milliseconds: milliseconds)
+        let time = milliseconds << 16
         var failures = 0
-        for number in numbers where !write(keys[Int(number)], value, ttl: nil, now: now, time: time) { failures &+= 1 }
+        for number in numbers where !write(keys[Int(number)], value, ttl: nil, now: now, time: time) {
+            failures &+= 1
+        }
         return failures
     }
 
     /// Reads each element of `numbers` as a key, in order. A miss stores a value, as it would in a cache with a loader.
     /// - Returns: The number of hits.
     public func replay(_ numbers: [UInt64], valueBytes: Int, milliseconds: UInt64) -> Int {
-        let now = Tick(milliseconds: milliseconds), value = [UInt8](repeating: 1, count: valueBytes)
+        let now = Tick(milliseconds: milliseconds)
+        let value = [UInt8](repeating: 1, count: valueBytes)
         return withUnsafeTemporaryAllocation(byteCount: valueBytes, alignment: 16) { buffer in
             var hits = 0
             for (position, number) in numbers.enumerated() {
                 withUnsafeBytes(of: number) { key in
-                    if read(key, into: buffer, now: now) { return hits += 1 }
+                    if read(key, into: buffer, now: now) {
+                        hits += 1
+                        return
+                    }
                     value.withUnsafeBytes { value in
                         _ = store.apply(
-                            KeyID(hash: secret.hash(key), cache: cache), key.bytes, value: value.bytes,
-                            stamp: Stamp(clock: milliseconds << 16 + UInt64(position), origin: 1), ttl: nil, kind: .fill, now: now)
+                            KeyID(hash: secret.hash(key), cache: cache),
+                            key.bytes,
+                            value: value.bytes,
+                            stamp: Stamp(clock: milliseconds << 16 + UInt64(position), origin: 1),
+                            ttl: nil,
+                            kind: .fill,
+                            now: now
+                        )
                     }
                 }
             }
@@ -131,7 +161,9 @@ public final class StoreSubject: Sendable {
     }
 
     /// Changes the memory limit without waiting for the store to shrink.
-    public func setLimit(_ bytes: Int) { store.setLimit(bytes) }
+    public func setLimit(_ bytes: Int) {
+        store.setLimit(bytes)
+    }
 
     /// The store's memory statistics.
     public struct Usage: Sendable {
@@ -149,6 +181,10 @@ public final class StoreSubject: Sendable {
     public var usage: Usage {
         let memory = store.memory
         return Usage(
-            entries: memory.entries, counted: memory.usedBytes, charged: store.usage(of: cache).bytes, evictions: memory.evictions)
+            entries: memory.entries,
+            counted: memory.usedBytes,
+            charged: store.usage(of: cache).bytes,
+            evictions: memory.evictions
+        )
     }
 }

@@ -9,22 +9,28 @@ extension ByteCache {
     /// - Parameter body: Receives the value. The closure may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
         guard let untyped = synchronousCache(key), !untyped.updateQueue.blocksRead(of: key) else { return nil }
-        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
+        let start = ClusterClock.monotonicNanoseconds
+        let key = untyped.key(key)
         let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
             let isCached = key.withView { key in
                 untyped.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
                     isComplete = value.byteCount == info.valueBytes
-                    if isComplete { value.withUnsafeBytes { body($0) } }
+                    if isComplete {
+                        value.withUnsafeBytes { body($0) }
+                    }
                 }
             }
             return isCached ? isComplete : nil
         }
         let isCached: Bool
         switch outcome {
-        case .found(true): isCached = true
-        case .absent: isCached = false
-        case .found(false), .needsLoad, .takingOver, .refused: return nil
+        case .found(true):
+            isCached = true
+        case .absent:
+            isCached = false
+        case .found(false), .needsLoad, .takingOver, .refused:
+            return nil
         }
         untyped.recordRead(key, isCached ? .own : .absent)
         untyped.metrics.operations.record(.get, since: start)
@@ -34,12 +40,15 @@ extension ByteCache {
     /// Stores a value. If the write cannot be synchronous, changes nothing and returns false. Use ``set(_:_:ttl:)`` in that case.
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(writing: key), value.readableBytes <= untyped.cluster.valueBytesMax else { return false }
-        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key)
+        let start = ClusterClock.monotonicNanoseconds
+        let key = untyped.key(key)
         guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
         // Another peer may have just become a replica. `writeNow` still sends it the value, but we do not wait for an acknowledgement.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
-        case .replicate, .superseded: break
-        default: return false
+        case .replicate, .superseded:
+            break
+        default:
+            return false
         }
         untyped.startRemovingDerivedValues(of: .keys([key.hash]))
         untyped.counters.add(.sets)
@@ -52,7 +61,9 @@ extension ByteCache {
     /// Updates a key atomically. If the update cannot be synchronous, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(writing: key) else { return nil }
-        let start = ClusterClock.monotonicNanoseconds, key = untyped.key(key), owner = untyped.owner
+        let start = ClusterClock.monotonicNanoseconds
+        let key = untyped.key(key)
+        let owner = untyped.owner
         // Limit the retries, because every attempt could conflict with another thread's write. Give up if the key has queued updates.
         for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
             let knownStamp = untyped.knownStamp(key)
@@ -60,24 +71,39 @@ extension ByteCache {
             guard untyped.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
             let found = untyped.storedValue(key)
             // Running `decide` on a large value would block the event loop.
-            if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax { return nil }
-            let (change, result) = decide(found.map(Entry.init)), content: Content
-            switch change {
-            case .keep: return result
-            case .remove: content = .tombstone()
-            case .store(let value, let ttl, let tags): content = .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
-            case .replace(let value): content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
+            if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax {
+                return nil
             }
-            if case .value(let value, _, _, _) = content, value.readableBytes > untyped.cluster.valueBytesMax { return nil }
+            let (change, result) = decide(found.map(Entry.init))
+            let content: Content
+            switch change {
+            case .keep:
+                return result
+            case .remove:
+                content = .tombstone()
+            case .store(let value, let ttl, let tags):
+                content = .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
+            case .replace(let value):
+                content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
+            }
+            if case .value(let value, _, _, _) = content, value.readableBytes > untyped.cluster.valueBytesMax {
+                return nil
+            }
             let current = VersionedValue(found: found, latestKnownStamp: found?.stamp ?? knownStamp)
             switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
             case .replicate, .superseded:
                 untyped.startRemovingDerivedValues(of: .keys([key.hash]))
-                if case .remove = change { untyped.counters.add(.removes) } else { untyped.counters.add(.sets) }
+                if case .remove = change {
+                    untyped.counters.add(.removes)
+                } else {
+                    untyped.counters.add(.sets)
+                }
                 untyped.metrics.operations.record(.set, since: start)
                 return result
-            case .conflict: continue
-            case .refuse, .tooLate: return nil
+            case .conflict:
+                continue
+            case .refuse, .tooLate:
+                return nil
             }
         }
         return nil

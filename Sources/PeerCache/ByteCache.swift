@@ -19,12 +19,17 @@ package struct ByteCache: Sendable {
         /// The value's tags. They are always filled in for ``ByteCache/change(_:_:)`` and key locks. Other reads may leave them empty.
         package var tags = ValueTags.empty
 
-        package init(value: ByteBuffer, ttl: Duration?, stamp: Stamp = .zero) { (self.value, self.ttl, self.stamp) = (value, ttl, stamp) }
+        package init(value: ByteBuffer, ttl: Duration?, stamp: Stamp = .zero) {
+            self.value = value
+            self.ttl = ttl
+            self.stamp = stamp
+        }
     }
 
     /// The change that an atomic update makes to a key.
     package enum Change: Sendable {
-        case keep, remove
+        case keep
+        case remove
         /// Stores a value. If `ttl` is nil, the handle's default applies.
         case store(ByteBuffer, ttl: Duration?, tags: ValueTags = .empty)
         /// Replaces the value and keeps its expiry. If the key has no value yet, the new value never expires.
@@ -33,10 +38,14 @@ package struct ByteCache: Sendable {
         /// Returns the write that applies this change. `defaultTTL` is used for a value that is stored without a time to live.
         func resolved(exists: Bool, defaultTTL: Duration? = nil) -> PeerCacheRPC.UpdateAction {
             switch self {
-            case .keep: .keep
-            case .remove: .write(.tombstone())
-            case .store(let value, let ttl, let tags): .write(.value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags))
-            case .replace(let value): .write(.value(value, ttl: nil, isFill: false), preserving: exists ? [.expiry, .tags] : [])
+            case .keep:
+                .keep
+            case .remove:
+                .write(.tombstone())
+            case .store(let value, let ttl, let tags):
+                .write(.value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags))
+            case .replace(let value):
+                .write(.value(value, ttl: nil, isFill: false), preserving: exists ? [.expiry, .tags] : [])
             }
         }
     }
@@ -70,7 +79,9 @@ package struct ByteCache: Sendable {
     package func get(_ key: [UInt8]) async throws -> Entry? {
         try await measured(.get) { untyped in
             let deadline = try await untyped.prepare(key)
-            if untyped.updateQueue.hasLocks { await untyped.updateQueue.waitToRead(key) }
+            if untyped.updateQueue.hasLocks {
+                await untyped.updateQueue.waitToRead(key)
+            }
             return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await untyped.read(untyped.key(key)) }.map(Entry.init)
         }
     }
@@ -79,18 +90,29 @@ package struct ByteCache: Sendable {
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { untyped in
             let deadline = untyped.readDeadline(keyCount: keys.count)
-            for key in keys { try await untyped.prepare(key) }
-            if untyped.updateQueue.hasLocks { for key in keys { await untyped.updateQueue.waitToRead(key) } }
+            for key in keys {
+                try await untyped.prepare(key)
+            }
+            if untyped.updateQueue.hasLocks {
+                for key in keys {
+                    await untyped.updateQueue.waitToRead(key)
+                }
+            }
             var list = KeyList(count: keys.count, untyped.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
-            var values = [ByteBuffer?](repeating: nil, count: list.count), unresolved: [Int] = []
+            var values = [ByteBuffer?](repeating: nil, count: list.count)
+            var unresolved: [Int] = []
             let batchResults = try await Deadline.limit(to: deadline) { try await untyped.readMany(list) }
             for (position, result) in batchResults.enumerated() {
                 switch result {
-                case .bytes(let bytes): values[position] = bytes
-                case .cacheable(let found): values[position] = found.found.bytes
-                case .absent: break
-                case .unresolved: unresolved.append(position)
+                case .bytes(let bytes):
+                    values[position] = bytes
+                case .cacheable(let found):
+                    values[position] = found.found.bytes
+                case .absent:
+                    break
+                case .unresolved:
+                    unresolved.append(position)
                 }
             }
             if !unresolved.isEmpty {
@@ -98,7 +120,9 @@ package struct ByteCache: Sendable {
                 let results = try await Deadline.limit(to: deadline) {
                     try await untyped.loadMany(count: unresolvedKeys.count) { try await untyped.read(unresolvedKeys[$0]) }
                 }
-                for (index, found) in results { values[unresolved[index]] = found?.bytes }
+                for (index, found) in results {
+                    values[unresolved[index]] = found?.bytes
+                }
             }
             return indices.map { values[$0] }
         }
@@ -109,7 +133,9 @@ package struct ByteCache: Sendable {
         let untyped = cache
         do {
             return try await Deadline.limit(to: untyped.prepare()) { try await untyped.keys(from: cursor) }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     /// Waits until this peer has started and the cache can be used.
@@ -133,7 +159,8 @@ package struct ByteCache: Sendable {
     package func setMany(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async throws {
         try await measured(.set) { untyped in
             let start = ClusterClock.monotonicNanoseconds
-            var seen: Set<[UInt8]> = [], pairs: [UntypedCache.Pair] = []
+            var seen: Set<[UInt8]> = []
+            var pairs: [UntypedCache.Pair] = []
             for (key, value) in values.reversed() where seen.insert(key).inserted {
                 try await untyped.prepare(key)
                 pairs.append(UntypedCache.Pair(key: untyped.key(key), value: value))
@@ -148,11 +175,15 @@ package struct ByteCache: Sendable {
         do {
             return try await measured(.set) { untyped in
                 let start = ClusterClock.monotonicNanoseconds
-                for (key, _) in values { try await untyped.prepare(key) }
+                for (key, _) in values {
+                    try await untyped.prepare(key)
+                }
                 let pairs = values.map { UntypedCache.Pair(key: untyped.key($0.key), value: $0.value) }
                 return await untyped.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start).map { $0.map(PeerCacheError.converting) }
             }
-        } catch { return values.map { _ in error } }
+        } catch {
+            return values.map { _ in error }
+        }
     }
 
     /// Updates a key atomically at its owner, without loading it. Strict caches do not support this.
@@ -180,16 +211,21 @@ package struct ByteCache: Sendable {
         do {
             let callDeadline = try await untyped.prepare()
             try await untyped.removeAll(until: min(callDeadline, untyped.cluster.removalDeadline))
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
-        let untyped = cache, start = ClusterClock.monotonicNanoseconds
+        let untyped = cache
+        let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(operation, since: start) }
         do {
             try rejectIfVersioned(of: untyped)
             return try await body(untyped)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     func rejectIfVersioned(of untyped: UntypedCache) throws {

@@ -59,7 +59,13 @@ extension Cache {
             byteCount = untyped.decodedSize.charge(for: value, encodedBytes: codec.uncompressedByteCount(of: found.bytes))
         }
         untyped.keepNear(
-            object, for: key, bytes: byteCount + found.tags.bytes.count, stamp: found.stamp, ttlMilliseconds: found.ttlMilliseconds,
-            token: token, isWrite: isWrite)
+            object,
+            for: key,
+            bytes: byteCount + found.tags.bytes.count,
+            stamp: found.stamp,
+            ttlMilliseconds: found.ttlMilliseconds,
+            token: token,
+            isWrite: isWrite
+        )
     }
 }

@@ -21,13 +21,17 @@ extension Cache {
     /// was built from inputs with a TTL. It returns a ``Loaded``, which specifies whether the new value is stored, and for how long.
     @inlinable
     public func getOrLoad(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        if let value = nearValue(key) { return value }
+        if let value = nearValue(key) {
+            return value
+        }
         return try await findOrLoad(key.keyBytes, load)
     }
 
     /// Like `getOrLoad`, but `load` also receives an old value whose inputs may have expired. It may use that value only after a failure.
     package func getOrLoadWithFallback(_ key: Key, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        if let value = nearValue(key) { return value }
+        if let value = nearValue(key) {
+            return value
+        }
         return try await findOrLoad(key.keyBytes, oldIsFallback: true, load)
     }
 
@@ -35,12 +39,17 @@ extension Cache {
     func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.get, since: start) }
-        do { return try await find(bytes, oldIsFallback, load) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do {
+            return try await find(bytes, oldIsFallback, load)
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     private func find(_ bytes: [UInt8], _ oldIsFallback: Bool, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         try await untyped.prepare(bytes)
-        let key = untyped.key(bytes), token = untyped.nearToken(key.hash)
+        let key = untyped.key(bytes)
+        let token = untyped.nearToken(key.hash)
         // The recorder of an enclosing load, for which this key is an input.
         let reader = untyped.beginRecordedRead()
         var lease = LoadLease(grantor: .ungranted)
@@ -97,7 +106,10 @@ extension Cache {
 
     /// Runs a `getOrLoad` closure, and records its inputs.
     private func runClosure(
-        _ load: (Value?) async throws -> Loaded<Value>, for key: HashedKey, replacing stored: FoundValue?, oldIsFallback: Bool,
+        _ load: (Value?) async throws -> Loaded<Value>,
+        for key: HashedKey,
+        replacing stored: FoundValue?,
+        oldIsFallback: Bool,
         renewal: InputRenewal?
     ) async throws -> ClosureResult<Value> {
         let inputs = untyped.makeInputRecorder(expectsReads: !oldIsFallback, renewal: renewal)

@@ -23,7 +23,8 @@ extension Cache {
 
     /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-(Key)``.
     public func invalidate(_ keys: [Key]) async {
-        let deadline = untyped.cluster.removalDeadline, keys = keys.map(\.keyBytes)
+        let deadline = untyped.cluster.removalDeadline
+        let keys = keys.map(\.keyBytes)
         // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
         try? await untyped.invalidateWithLinkedCaches { cache in
             _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
@@ -48,12 +49,15 @@ extension Cache {
 
     /// Removes the values that have a tag, like ``removeAll(tagged:)``, but never throws. If a member does not acknowledge the removal,
     /// this peer retries it. In the meantime, reads on this peer do not return the old values.
-    public func invalidate(tagged tag: String) async { await invalidate(taggedAnyOf: [tag]) }
+    public func invalidate(tagged tag: String) async {
+        await invalidate(taggedAnyOf: [tag])
+    }
 
     /// Removes the values that have at least one of the tags, as ``invalidate(tagged:)`` does for one tag. The whole call takes one request
     /// timeout at most.
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
-        let deadline = untyped.cluster.removalDeadline, names = Array(tags)
+        let deadline = untyped.cluster.removalDeadline
+        let names = Array(tags)
         try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(tags: names.map($0.tagNames.hash), until: deadline) }
     }
 }

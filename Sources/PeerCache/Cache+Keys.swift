@@ -29,6 +29,8 @@ extension Cache {
         do {
             let batch = try await Deadline.limit(to: untyped.prepare()) { try await untyped.keys(from: cursor) }
             return (batch.keys.compactMap { $0.withUnsafeBytes { Key(keyBytes: $0) } }, batch.next)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 }

@@ -18,7 +18,11 @@ extension Cache {
         var values: [Key: Value] = [:]
         var requested: [Key] = []
         let count = min(keys.underestimatedCount, Self.reservedCapacityMax)
-        if near.storesDecodedValues { values.reserveCapacity(count) } else { requested.reserveCapacity(count) }
+        if near.storesDecodedValues {
+            values.reserveCapacity(count)
+        } else {
+            requested.reserveCapacity(count)
+        }
         var list = keyList(count: near.storesDecodedValues ? 0 : count)
         for key in keys {
             if let value = nearValue(key) {
@@ -27,29 +31,48 @@ extension Cache {
                 key.withKeyBytes { _ = list.insert($0) }
                 // Keep `requested` parallel to `list`. The line above usually adds one entry to `list`, but none for a duplicate key.
                 // It can add two entries, because a custom key type may call the closure twice with different bytes.
-                while requested.count < list.count { requested.append(key) }
+                while requested.count < list.count {
+                    requested.append(key)
+                }
             }
         }
-        if requested.isEmpty { return values }
+        if requested.isEmpty {
+            return values
+        }
         let start = Self.monotonicNanoseconds
         defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
         let (results, deadline) = try await findMany(list)
-        var unresolved: [Key] = [], absent: [Key] = []
+        var unresolved: [Key] = []
+        var absent: [Key] = []
         for (key, result) in zip(requested, results) {
             switch result {
             case .bytes(let bytes):
-                if let value = try? codec.decode(bytes) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
+                if let value = try? codec.decode(bytes) {
+                    try put(value, for: key, into: &values)
+                } else {
+                    unresolved.append(key)
+                }
             case .cacheable(let found):
-                if let value = value(of: found) { try put(value, for: key, into: &values) } else { unresolved.append(key) }
-            case .absent: absent.append(key)
-            case .unresolved: unresolved.append(key)
+                if let value = value(of: found) {
+                    try put(value, for: key, into: &values)
+                } else {
+                    unresolved.append(key)
+                }
+            case .absent:
+                absent.append(key)
+            case .unresolved:
+                unresolved.append(key)
             }
         }
         if !unresolved.isEmpty {
-            for (key, value) in try await findIndividually(unresolved, until: deadline) { try put(value, for: key, into: &values) }
+            for (key, value) in try await findIndividually(unresolved, until: deadline) {
+                try put(value, for: key, into: &values)
+            }
         }
-        for key in absent + unresolved { try checkUnambiguous(of: key, in: values) }
+        for key in absent + unresolved {
+            try checkUnambiguous(of: key, in: values)
+        }
         return values
     }
 
@@ -58,14 +81,18 @@ extension Cache {
     static var reservedCapacityMax: Int { 4096 }
 
     @usableFromInline
-    func keyList(count: Int) -> KeyList { KeyList(count: count, untyped.secret) }
+    func keyList(count: Int) -> KeyList {
+        KeyList(count: count, untyped.secret)
+    }
 
     @usableFromInline
     static var monotonicNanoseconds: Int64 { ClusterClock.monotonicNanoseconds }
 
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
-    func recordGetManyDuration(since start: Int64) { untyped.metrics.operations.record(.getMany, since: start) }
+    func recordGetManyDuration(since start: Int64) {
+        untyped.metrics.operations.record(.getMany, since: start)
+    }
 
     /// Reads the keys in bulk. Returns the call's deadline and one result per key.
     @usableFromInline
@@ -74,11 +101,15 @@ extension Cache {
             let deadline = untyped.readDeadline(keyCount: keys.count)
             try await untyped.prepare()
             return (try await Deadline.limit(to: deadline) { try await untyped.readMany(keys) }, deadline)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     @usableFromInline
-    func value(of found: BatchValue) -> Value? { value(of: found.found, found.key, token: found.token) }
+    func value(of found: BatchValue) -> Value? {
+        value(of: found.found, found.key, token: found.token)
+    }
 
     @usableFromInline
     func findIndividually(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
@@ -87,7 +118,9 @@ extension Cache {
                 try await untyped.loadMany(count: keys.count) { index in try await findWithoutMetrics(keys[index].keyBytes) }
             }
             return values.compactMap { index, value in value.map { (keys[index], $0) } }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     /// Adds a value to `values`. If an equal key is already there, keeps that key's value and checks that both keys have the same bytes.
@@ -111,7 +144,9 @@ extension Cache {
             PeerCacheError(
                 .ambiguousKeys,
                 "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: untyped.keysAreSecret)) was requested in two Unicode forms. "
-                    + "They are different keys, although Swift treats them as equal. Normalise keys from external input."))
+                    + "They are different keys, although Swift treats them as equal. Normalise keys from external input."
+            )
+        )
     }
 
     /// Stores several values. Each owner is normally sent one request per 1,024 keys. If the cache is strict, uses a tier or source
@@ -124,11 +159,14 @@ extension Cache {
         do {
             var pairs: [UntypedCache.Pair] = []
             for (key, value) in values {
-                let bytes = try await prepare(key), encoded = try encode(value)
+                let bytes = try await prepare(key)
+                let encoded = try encode(value)
                 pairs.append(UntypedCache.Pair(key: untyped.key(bytes), value: encoded))
             }
             try await untyped.writeMany(pairs, ttl: ttl ?? untyped.options.ttl, jitter: ttl == nil ? untyped.jitter : .none, since: start)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
@@ -138,8 +176,12 @@ extension Cache {
         do {
             try checkVersion(nil)
             var pairs: [UntypedCache.Pair] = []
-            for key in keys { pairs.append(UntypedCache.Pair(key: untyped.key(try await prepare(key)), value: nil)) }
+            for key in keys {
+                pairs.append(UntypedCache.Pair(key: untyped.key(try await prepare(key)), value: nil))
+            }
             try await untyped.writeMany(pairs, ttl: nil, since: start)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 }

@@ -15,7 +15,9 @@ extension Cache {
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
-        do { try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.tagsToWrite(tags)) } catch {
+        do {
+            try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.tagsToWrite(tags))
+        } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
     }
@@ -28,16 +30,21 @@ extension Cache {
     ///
     /// - Throws: `.indeterminate` if a member does not acknowledge the removal within the request timeout. Retry in that case. The other
     ///   errors are those of ``set(_:_:ttl:)``.
-    public func removeAll(tagged tag: String) async throws { try await removeAll(taggedAnyOf: [tag]) }
+    public func removeAll(tagged tag: String) async throws {
+        try await removeAll(taggedAnyOf: [tag])
+    }
 
     /// Removes the values that have at least one of the tags, as ``removeAll(tagged:)`` does for one tag.
     ///
     /// The whole call takes one request timeout at most. Up to 4,096 tags share a request.
     public func removeAll(taggedAnyOf tags: some Sequence<String>) async throws {
-        let deadline = untyped.cluster.removalDeadline, names = Array(tags)
+        let deadline = untyped.cluster.removalDeadline
+        let names = Array(tags)
         do {
             try await untyped.prepare()
             try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(tagged: names.map($0.tagNames.hash), until: deadline) }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 }

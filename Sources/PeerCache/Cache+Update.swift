@@ -34,7 +34,9 @@ extension Cache {
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
             let isRemovable = value != nil || (found != nil && untyped.loader != nil)
             let result = try change(&value)
-            guard let value else { return (isRemovable ? .write(.tombstone()) : .keep, result) }
+            guard let value else {
+                return (isRemovable ? .write(.tombstone()) : .keep, result)
+            }
             let encoded = try encode(value)
             guard let found, ttl == nil else {
                 let newTTL = untyped.ttl(ttl, hashedKey.hash)
@@ -61,10 +63,16 @@ extension Cache {
         let newTTL = ttl ?? untyped.options.ttl
         let hashedKey = untyped.key(key.keyBytes)
         return try await change(hashedKey.bytes) { found in
-            guard let found, let value = decodeWithoutReload(found, of: hashedKey) else { return (.keep, nil) }
+            guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
+                return (.keep, nil)
+            }
             let remaining = found.ttl
             let isLongEnough =
-                if let remaining, let newTTL { remaining <= newTTL && remaining > newTTL / 8 * 7 } else { remaining == newTTL }
+                if let remaining, let newTTL {
+                    remaining <= newTTL && remaining > newTTL / 8 * 7
+                } else {
+                    remaining == newTTL
+                }
             return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
         }
     }

@@ -33,7 +33,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   `.peerUnreachable`, `.shuttingDown` and `CancellationError`. A strict cache without a loader can also throw `.quorumUnavailable`.
     @inlinable
     public func get(_ key: Key) async throws -> Value? {
-        if let value = nearValue(key) { return value }
+        if let value = nearValue(key) {
+            return value
+        }
         return try await find(key)
     }
 
@@ -47,7 +49,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   `.shuttingDown` or `CancellationError`. Strict caches can also throw `.quorumUnavailable`.
     @inlinable
     public func getIfPresent(_ key: Key) async throws -> Value? {
-        if let value = nearValue(key) { return value }
+        if let value = nearValue(key) {
+            return value
+        }
         return try await findIfPresent(key.keyBytes)
     }
 
@@ -58,7 +62,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// be cached.
     @inlinable
     public func peek(_ key: Key) -> Value? {
-        if let value = nearValue(key) { return value }
+        if let value = nearValue(key) {
+            return value
+        }
         return peekLocalStore(key)
     }
 
@@ -79,19 +85,28 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///   write had already been sent. In a primary-backup cache, a write never takes effect more than one request timeout after it was
     ///   sent, even if the owner is suspended and then resumes.
     @inlinable
-    public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws { try await set(bytes: key.keyBytes, value, ttl: ttl) }
+    public func set(_ key: Key, _ value: Value, ttl: Duration? = nil) async throws {
+        try await set(bytes: key.keyBytes, value, ttl: ttl)
+    }
 
     @usableFromInline
     func set(bytes: [UInt8], _ value: Value, ttl: Duration?) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.set, since: start) }
-        do { try await write(bytes, value, ttl: ttl) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do {
+            try await write(bytes, value, ttl: ttl)
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     @inline(__always)
     func write(_ bytes: [UInt8], _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        let deadline = try await untyped.prepare(bytes), encoded = try encode(value)
-        let key = untyped.key(bytes), token = untyped.nearToken(key.hash), ttl = untyped.ttl(ttl, key.hash)
+        let deadline = try await untyped.prepare(bytes)
+        let encoded = try encode(value)
+        let key = untyped.key(bytes)
+        let token = untyped.nearToken(key.hash)
+        let ttl = untyped.ttl(ttl, key.hash)
         let written = try await Deadline.limit(to: deadline) { try await untyped.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable, let token else { return }
         let remaining = untyped.cluster.millisecondsLeft(of: ttl, since: written.stamp)
@@ -100,9 +115,14 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     }
 
     func encode(_ value: Value) throws -> ByteBuffer {
-        do { return try codec.encode(value) } catch {
+        do {
+            return try codec.encode(value)
+        } catch {
             throw PeerCacheError(
-                .encodingFailed, "Cache \"\(name)\": the codec \"\(codec.name)\" failed to encode the value.", underlying: error)
+                .encodingFailed,
+                "Cache \"\(name)\": the codec \"\(codec.name)\" failed to encode the value.",
+                underlying: error
+            )
         }
     }
 
@@ -111,23 +131,30 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     ///
     /// Use this for cache-only values. After a change in the data source, call ``invalidate(_:)-(Key)`` instead.
     /// - Throws: The errors of ``set(_:_:ttl:)``, and `.invalidConfiguration` if the cache uses source versions.
-    public func remove(_ key: Key) async throws { try await remove(key, version: nil) }
+    public func remove(_ key: Key) async throws {
+        try await remove(key, version: nil)
+    }
 
     /// Removes a key from a cache whose codec is ``ValueCodec/versioned(by:)``. Pass the version of the change or deletion in the data
     /// source. A cached value with a higher version is kept. The cache remembers the removal for 10 minutes, if memory allows, and rejects
     /// values with a lower version during that time.
     ///
     /// - Throws: The errors of ``remove(_:)``, and `.invalidConfiguration` if the cache does not use source versions.
-    public func remove(_ key: Key, sourceVersion: UInt64) async throws { try await remove(key, version: sourceVersion) }
+    public func remove(_ key: Key, sourceVersion: UInt64) async throws {
+        try await remove(key, version: sourceVersion)
+    }
 
     private func remove(_ key: Key, version: UInt64?) async throws {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(version)
-            let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
+            let bytes = key.keyBytes
+            let deadline = try await untyped.prepare(bytes)
             _ = try await Deadline.limit(to: deadline) { try await untyped.remove(untyped.key(bytes), version: version) }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     func checkVersion(_ version: UInt64?) throws {
@@ -136,7 +163,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
                 .invalidConfiguration,
                 version == nil
                     ? "Cache \"\(name)\" uses source versions. Call remove(_:sourceVersion:) with the version of the change."
-                    : "Cache \"\(name)\" does not use source versions. To enable them, create its codec with versioned(by:).")
+                    : "Cache \"\(name)\" does not use source versions. To enable them, create its codec with versioned(by:)."
+            )
         }
     }
 
@@ -149,7 +177,9 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
         do {
             try await untyped.prepare()
             try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(until: deadline) }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     // MARK: Inspecting
@@ -160,9 +190,12 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     /// - Throws: `.keyTooLong`, `.incompatibleCache`, `.invalidConfiguration`, `.notRunning`, `.shuttingDown` or `CancellationError`.
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
-            let bytes = key.keyBytes, deadline = try await untyped.prepare(bytes)
+            let bytes = key.keyBytes
+            let deadline = try await untyped.prepare(bytes)
             return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: untyped.key(bytes), in: untyped) }
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 }
 
@@ -176,7 +209,9 @@ extension Cache {
         // Copy `near` so that the closure does not capture `self`, which would cost three retains. The copy holds raw pointers, so
         // `withExtendedLifetime` below must keep `self` alive.
         let near = near
-        guard near.storesDecodedValues else { return near.storesEncodedValues ? decodedNearValue(key) : nil }
+        guard near.storesDecodedValues else {
+            return near.storesEncodedValues ? decodedNearValue(key) : nil
+        }
         return withExtendedLifetime(self) {
             // Do the whole lookup inside the closure, because a custom key type may call the closure twice or not at all.
             key.withKeyBytes { bytes in
@@ -219,13 +254,19 @@ extension Cache {
 
     /// Reads a key that missed the near cache. Like ``nearValue(_:)``, it is inlinable so that the key's encoding is specialized.
     @inlinable
-    func find(_ key: Key) async throws -> Value? { try await find(key.keyBytes) }
+    func find(_ key: Key) async throws -> Value? {
+        try await find(key.keyBytes)
+    }
 
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.get, since: start) }
-        do { return try await findWithoutMetrics(bytes) } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do {
+            return try await findWithoutMetrics(bytes)
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     @usableFromInline
@@ -233,20 +274,27 @@ extension Cache {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.metrics.operations.record(.get, since: start) }
         do {
-            let deadline = try await untyped.prepare(bytes), key = untyped.key(bytes)
+            let deadline = try await untyped.prepare(bytes)
+            let key = untyped.key(bytes)
             let found = try await Deadline.limit(to: deadline) { try await untyped.readStored(key) }
             return decodeWithoutReload(found, of: key)
-        } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     @inline(__always)
     func findWithoutMetrics(_ bytes: [UInt8]) async throws -> Value? {
-        let callDeadline = try await untyped.prepare(bytes), key = untyped.key(bytes), token = untyped.nearToken(key.hash)
+        let callDeadline = try await untyped.prepare(bytes)
+        let key = untyped.key(bytes)
+        let token = untyped.nearToken(key.hash)
         guard let found = try await Deadline.limit(to: untyped.loader == nil ? callDeadline : .max, { try await untyped.read(key) }) else {
             return nil
         }
-        if let value = value(of: found, key, token: token) { return value }
+        if let value = value(of: found, key, token: token) {
+            return value
+        }
         guard untyped.loader != nil else {
             untyped.recordUndecodableMiss(key)
             return nil

@@ -21,13 +21,17 @@ extension String: CacheKey {
     /// two forms as equal, but they are different keys. Normalize keys that come from external input.
     @inlinable
     public func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
-        if let result = try utf8.withContiguousStorageIfAvailable({ try body(UnsafeRawBufferPointer($0)) }) { return result }
+        if let result = try utf8.withContiguousStorageIfAvailable({ try body(UnsafeRawBufferPointer($0)) }) {
+            return result
+        }
         var copy = self
         return try copy.withUTF8 { try body(UnsafeRawBufferPointer($0)) }
     }
 
     /// Creates a string from UTF-8, or returns nil if the bytes are not valid UTF-8.
-    public init?(keyBytes: UnsafeRawBufferPointer) { self.init(validating: keyBytes, as: UTF8.self) }
+    public init?(keyBytes: UnsafeRawBufferPointer) {
+        self.init(validating: keyBytes, as: UTF8.self)
+    }
 }
 
 extension Int: CacheKey {
@@ -80,7 +84,9 @@ extension [UInt8]: CacheKey {
     }
 
     /// Creates an array by copying the bytes. This never fails.
-    public init?(keyBytes: UnsafeRawBufferPointer) { self.init(keyBytes) }
+    public init?(keyBytes: UnsafeRawBufferPointer) {
+        self.init(keyBytes)
+    }
 }
 
 extension CacheKey where Self: RawRepresentable, RawValue: CacheKey {

@@ -27,5 +27,7 @@ extension CacheOptions {
     public static var strict: CacheOptions { strict(ttl: nil) }
 
     /// Returns the options of ``strict`` with a time to live.
-    public static func strict(ttl: Duration?) -> CacheOptions { CacheOptions(ttl: ttl, copies: 3, readFrom: 2, ackedBy: 2) }
+    public static func strict(ttl: Duration?) -> CacheOptions {
+        CacheOptions(ttl: ttl, copies: 3, readFrom: 2, ackedBy: 2)
+    }
 }

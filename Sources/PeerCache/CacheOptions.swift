@@ -92,12 +92,28 @@ public struct CacheOptions: Sendable, Hashable {
 
     /// Creates cache options. See the properties for the meaning of each parameter.
     public init(
-        ttl: Duration? = nil, copies: Int = 2, readFrom: Int = 1, ackedBy: Int = 1, nearFor: Duration? = nil, nearSampling: Int = 4096,
-        memoryMax: CachePeerConfiguration.ByteCount? = nil, loadTimeout: Duration = .seconds(10), refreshAt: Double? = nil,
-        staleFor: Duration = .zero, softTimeout: Duration? = nil, absentFor: Duration = .zero, tier: Bool? = nil,
-        acrossRegions: AcrossRegions = .removals, sourceLag: Duration = .seconds(5), sharesObjects: Bool = false,
-        keysAreSecret: Bool = false, ttlJitter: Double = 0, throwsIfUnreachable: Bool = false, replaces: String? = nil,
-        dependsOn: [any NamedCache] = [], audit: Audit = .off
+        ttl: Duration? = nil,
+        copies: Int = 2,
+        readFrom: Int = 1,
+        ackedBy: Int = 1,
+        nearFor: Duration? = nil,
+        nearSampling: Int = 4096,
+        memoryMax: CachePeerConfiguration.ByteCount? = nil,
+        loadTimeout: Duration = .seconds(10),
+        refreshAt: Double? = nil,
+        staleFor: Duration = .zero,
+        softTimeout: Duration? = nil,
+        absentFor: Duration = .zero,
+        tier: Bool? = nil,
+        acrossRegions: AcrossRegions = .removals,
+        sourceLag: Duration = .seconds(5),
+        sharesObjects: Bool = false,
+        keysAreSecret: Bool = false,
+        ttlJitter: Double = 0,
+        throwsIfUnreachable: Bool = false,
+        replaces: String? = nil,
+        dependsOn: [any NamedCache] = [],
+        audit: Audit = .off
     ) {
         self.ttl = ttl
         self.copies = copies
@@ -140,7 +156,9 @@ public struct CacheOptions: Sendable, Hashable {
 
     func validate(cache: String) throws(PeerCacheError) {
         func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
-            if !isValid { throw PeerCacheError(.invalidConfiguration, "cache \"\(cache)\": \(property) is \(value); \(allowed)") }
+            if !isValid {
+                throw PeerCacheError(.invalidConfiguration, "cache \"\(cache)\": \(property) is \(value); \(allowed)")
+            }
         }
         let nameBytes = cache.utf8.count
         try check(1...128 ~= nameBytes, "the name's length", "\(nameBytes) bytes", "use a name of 1...128 bytes of UTF-8")
@@ -152,22 +170,35 @@ public struct CacheOptions: Sendable, Hashable {
         try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies), because it cannot exceed `copies`")
         try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies), because it cannot exceed `copies`")
         try check(
-            readFrom == 1 || quorumSizes != nil, "readFrom", readFrom,
-            "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1")
+            readFrom == 1 || quorumSizes != nil,
+            "readFrom",
+            readFrom,
+            "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1"
+        )
         if let memoryMax {
             try check(
-                memoryMax.bytes >= ByteStore.quotaMin, "memoryMax", "\(memoryMax.bytes) bytes",
-                "use at least \(ByteStore.quotaMin) bytes, for example .megabytes(1), or nil")
+                memoryMax.bytes >= ByteStore.quotaMin,
+                "memoryMax",
+                "\(memoryMax.bytes) bytes",
+                "use at least \(ByteStore.quotaMin) bytes, for example .megabytes(1), or nil"
+            )
         }
         try check(
-            tier != true || quorumSizes == nil, "tier", true,
-            "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false")
+            tier != true || quorumSizes == nil,
+            "tier",
+            true,
+            "a strict cache (readFrom + ackedBy > copies) cannot use a tier, which could return stale values; use nil or false"
+        )
         try check(effectiveNearFor >= .zero, "nearFor", effectiveNearFor, "use zero (no near cache) or more")
         try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")
         try check(loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
-        if let refreshAt { try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil") }
+        if let refreshAt {
+            try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil")
+        }
         try check(0..<1 ~= ttlJitter, "ttlJitter", ttlJitter, "use a fraction of the TTL, 0..<1")
-        if let softTimeout { try check(softTimeout >= .zero, "softTimeout", softTimeout, "use zero or more, or nil") }
+        if let softTimeout {
+            try check(softTimeout >= .zero, "softTimeout", softTimeout, "use zero or more, or nil")
+        }
         try check(.zero ... .seconds(600) ~= sourceLag, "sourceLag", sourceLag, "use zero...10 min")
         let year = Duration.seconds(365 * 86_400)
         try check(.zero...year ~= staleFor, "staleFor", staleFor, "use zero...365 days")

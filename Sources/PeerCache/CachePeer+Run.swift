@@ -15,7 +15,9 @@ extension CachePeer {
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
     public func run() async throws {
-        if try beginRunning() { try await serve(onListening: {}) }
+        if try beginRunning() {
+            try await serve(onListening: {})
+        }
     }
 
     /// Runs the peer in the background, for programs without a `ServiceGroup`. Call ``stop()`` at shutdown.
@@ -37,7 +39,9 @@ extension CachePeer {
                     try await serve { caller.take()?.resume() }
                     caller?.resume()
                 } catch {
-                    if let caller { return caller.resume(throwing: error) }
+                    if let caller {
+                        return caller.resume(throwing: error)
+                    }
                     logger.error("Cache peer has failed; restart the process", metadata: [LogKey.error.rawValue: "\(error)"])
                     onFailure(error)
                 }
@@ -47,20 +51,27 @@ extension CachePeer {
 
     /// Marks the peer as running. Returns false if ``stop()`` was called first.
     private func beginRunning() throws -> Bool {
-        if cluster.lifecycle.start() { return true }
-        if cluster.lifecycle.wasStoppedBeforeRun { return false }
+        if cluster.lifecycle.start() {
+            return true
+        }
+        if cluster.lifecycle.wasStoppedBeforeRun {
+            return false
+        }
         if cluster.lifecycle.isStopped {
             throw PeerCacheError(.alreadyRunning, "The peer has already run and stopped. Create a new CachePeer to run again.")
         }
         throw PeerCacheError(
             .alreadyRunning,
-            "The peer is already running. If it is in `services`, remove the call to start(). Otherwise, call run() or start() only once.")
+            "The peer is already running. If it is in `services`, remove the call to start(). Otherwise, call run() or start() only once."
+        )
     }
 
     /// Runs the peer until it stops. `onListening` is called again whenever the peer restarts with a new ID.
     private func serve(onListening: () -> Void) async throws {
         defer { markStopped() }
-        if let error = engine.caches.firstError { throw PeerCacheError.converting(error) }
+        if let error = engine.caches.firstError {
+            throw PeerCacheError.converting(error)
+        }
         if cluster.lifecycle.isAlone {
             onListening()
             await waitForStopRequest()
@@ -69,21 +80,26 @@ extension CachePeer {
         warnOfWeakSecurity()
         warnOfDevelopmentMode()
         try await withAdmin {
-            for plugin in engine.plugins.all { await plugin.start() }
+            for plugin in engine.plugins.all {
+                await plugin.start()
+            }
             var newIDs = 0
             while true {
                 switch try await runWithOneID(onListening) {
-                case .shutdown: return
+                case .shutdown:
+                    return
                 case .duplicateID:
                     guard newIDs < Self.newIDsMax else {
                         throw PeerCacheError(
                             .duplicateIdentity,
-                            "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned.")
+                            "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned."
+                        )
                     }
                     newIDs += 1
                 case .clockAhead:
                     cluster.logger.warning(
-                        "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store")
+                        "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store"
+                    )
                 }
                 try takeNewID()
             }
@@ -96,7 +112,9 @@ extension CachePeer {
     /// Stop the code that uses the caches first. This method ignores cancellation and can be called more than once. If you call `stop()`
     /// first, a later ``run()`` or ``start(onFailure:)`` returns immediately.
     public func stop() async {
-        if !cluster.lifecycle.requestStop() { markStopped() }
+        if !cluster.lifecycle.requestStop() {
+            markStopped()
+        }
         await Task { await cluster.lifecycle.waitUntilStopped() }.value  // An unstructured task ignores the caller's cancellation.
     }
 
@@ -117,8 +135,10 @@ extension CachePeer {
         case .sharedSecret(let secret, _)? where secret.utf8.count < 32:
             cluster.logger.warning(
                 "Shared secret is short and could be recovered from recorded traffic; generate one with `openssl rand -hex 32`",
-                metadata: metadata)
-        case .sharedSecret?, .mutualTLS?, nil: break
+                metadata: metadata
+            )
+        case .sharedSecret?, .mutualTLS?, nil:
+            break
         }
     }
 
@@ -129,7 +149,8 @@ extension CachePeer {
             Release build is in development mode, so its caches are shared only on this machine; in production, set PEERCACHE_SECRET \
             and either PEERCACHE_DNS or PEERCACHE_PEERS
             """,
-            metadata: [LogKey.cluster.rawValue: "\(configuration.cluster)"])
+            metadata: [LogKey.cluster.rawValue: "\(configuration.cluster)"]
+        )
     }
 
     private func markStopped() {
@@ -147,14 +168,16 @@ extension CachePeer {
     }
 
     private func runWithOneID(_ onListening: () -> Void) async throws -> StopReason {
-        let identity = identity.withLock { $0 }, transport = identity.transport
+        let identity = identity.withLock { $0 }
+        let transport = identity.transport
         let address = try await listen(transport)
         cluster.logger.info(
             "Cache peer started",
             metadata: [
                 LogKey.cluster.rawValue: "\(configuration.cluster)", LogKey.peer.rawValue: "\(cluster.me)",
                 LogKey.address.rawValue: cluster.isObserver ? "none, an observer" : "\(address)",
-            ])
+            ]
+        )
         onListening()
         return await withTaskGroup(of: StopReason?.self) { group in
             for job in backgroundJobs(of: identity) {
@@ -164,11 +187,15 @@ extension CachePeer {
                 }
             }
             group.addTask {
-                for await _ in identity.duplicates { return .duplicateID }
+                for await _ in identity.duplicates {
+                    return .duplicateID
+                }
                 return nil
             }
             group.addTask {
-                for await _ in transport.clockResets { return .clockAhead }
+                for await _ in transport.clockResets {
+                    return .clockAhead
+                }
                 return nil
             }
             group.addTask {
@@ -182,8 +209,10 @@ extension CachePeer {
                 break
             }
             switch reason {
-            case .shutdown where cluster.lifecycle.isKilled: await transport.stop(isLeaving: false)
-            case .shutdown: await leave(transport)
+            case .shutdown where cluster.lifecycle.isKilled:
+                await transport.stop(isLeaving: false)
+            case .shutdown:
+                await leave(transport)
             case .duplicateID, .clockAhead:
                 // Make new operations wait for the restart. Do not announce that this peer is leaving. That would retire its ID
                 // permanently, and another process may be using the ID.
@@ -197,12 +226,18 @@ extension CachePeer {
 
     /// Returns the jobs that run concurrently while the peer is listening. Each one returns when it is cancelled.
     private func backgroundJobs(of identity: Identity) -> [@Sendable () async -> Void] {
-        let updater = engine.updater, replicator = engine.replicator, transport = identity.transport
+        let updater = engine.updater
+        let replicator = engine.replicator
+        let transport = identity.transport
         let jobs: [@Sendable () async -> Void] = [
             { await transport.run() },
             { await updater.followMembers(transport) },
             { await updater.followDiscovery(transport) },
-            { for await _ in identity.refutations { updater.rejoinedAfterDeclaredDead() } },
+            {
+                for await _ in identity.refutations {
+                    updater.rejoinedAfterDeclaredDead()
+                }
+            },
             { await replicator.run() },
             { await replicator.lease.run(on: self.eventLoopGroup) },
             { await self.runHousekeeping() },
@@ -213,7 +248,8 @@ extension CachePeer {
     /// Switches to a new ID. Also empties the store, because another process with the old ID may have written this peer's keys. Operations
     /// that are still in flight will see that this peer no longer owns their keys.
     private func takeNewID() throws {
-        let old = cluster.me, new = makePeerID()
+        let old = cluster.me
+        let new = makePeerID()
         let validated = try configuration.validated(me: new)
         engine.updater.startOver(as: new)
         identity.withLock { $0 = Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast) }
@@ -225,7 +261,9 @@ extension CachePeer {
         do {
             let address = try await transport.start()
             cluster.lifecycle.enter(.discovering(transport, deadline: nil))
-            if let view = transport.view { engine.updater.update(view: view) }
+            if let view = transport.view {
+                engine.updater.update(view: view)
+            }
             return address
         } catch let error as BindError {
             throw PeerCacheError(.addressUnavailable, configuration.bindFailureMessage(at: error.address), underlying: error.underlying)
@@ -251,21 +289,31 @@ extension CachePeer {
         if await !engine.pendingRemovals.drain(within: .seconds(1)) {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
-                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"])
+                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"]
+            )
         }
-        for plugin in engine.plugins.all { await plugin.drain() }
+        for plugin in engine.plugins.all {
+            await plugin.drain()
+        }
         engine.cancelTasks()
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
-        if isHandoffComplete { return cluster.logger.info("Cache peer has left", metadata: metadata) }
+        if isHandoffComplete {
+            return cluster.logger.info("Cache peer has left", metadata: metadata)
+        }
         cluster.logger.warning(
             "Cache peer has left without completing the handoff and lost \(unreplicatedValueCount) unreplicated values: \(causeOfFailedHandoff)",
-            metadata: metadata)
+            metadata: metadata
+        )
     }
 
     private var causeOfFailedHandoff: String {
-        if Task.isCancelled { return "the task that called run() was cancelled; call stop() to hand off first" }
-        guard voters.pendingHandoffCount > 0, !engine.replicator.isNeededByOthers else { return "`handOverTimeout` was too short" }
+        if Task.isCancelled {
+            return "the task that called run() was cancelled; call stop() to hand off first"
+        }
+        guard voters.pendingHandoffCount > 0, !engine.replicator.isNeededByOthers else {
+            return "`handOverTimeout` was too short"
+        }
         return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
     }
 
@@ -277,8 +325,12 @@ extension CachePeer {
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
     private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
         // The slots to hand off are not known until the placement excludes this peer, so check `myIndex` first.
-        func isDone() -> Bool { cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers }
-        func hasSuccessor() -> Bool { Self.mayHaveSuccessor(transport.view, others) }
+        func isDone() -> Bool {
+            cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers
+        }
+        func hasSuccessor() -> Bool {
+            Self.mayHaveSuccessor(transport.view, others)
+        }
         while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
             if hasSuccessor() {
                 await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }

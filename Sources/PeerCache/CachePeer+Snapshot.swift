@@ -156,52 +156,85 @@ public struct PeerReadiness: Sendable, Hashable, Codable {
 extension CachePeer {
     /// Returns this peer's current view of the cluster and its counters, for dashboards and tests. Takes O(members + slots) time.
     public func snapshot() -> PeerSnapshot {
-        let routing = cluster.routing, memory = engine.store.memory, view = routing.view
-        let owned = routing.placement.ownedSlotCounts, slots = engine.replicator.counts
+        let routing = cluster.routing
+        let memory = engine.store.memory
+        let view = routing.view
+        let owned = routing.placement.ownedSlotCounts
+        let slots = engine.replicator.counts
         return PeerSnapshot(
-            id: cluster.me.description, cluster: configuration.cluster,
+            id: cluster.me.description,
+            cluster: configuration.cluster,
             members: (view?.members ?? []).map { member in
                 PeerSnapshot.Member(
-                    id: member.record.id.description, address: member.record.address.description, name: member.record.name,
-                    status: "\(member.status)", ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0)
+                    id: member.record.id.description,
+                    address: member.record.address.description,
+                    name: member.record.name,
+                    status: "\(member.status)",
+                    ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0
+                )
             },
-            memberCount: view?.placed.count ?? 0, placementDigest: routing.digest,
+            memberCount: view?.placed.count ?? 0,
+            placementDigest: routing.digest,
             caches: Dictionary(uniqueKeysWithValues: engine.caches.all.map { ($0.name, PeerSnapshot.Cache($0)) }),
-            storeBytes: memory.usedBytes, storeBytesMax: memory.limit,
-            entries: memory.entries, evictions: UInt64(memory.evictions), expiries: UInt64(memory.expiries),
+            storeBytes: memory.usedBytes,
+            storeBytesMax: memory.limit,
+            entries: memory.entries,
+            evictions: UInt64(memory.evictions),
+            expiries: UInt64(memory.expiries),
             nearEntries: engine.coherence.near.usage.entries,
             invalidationsSent: cluster.counters.value(.invalidationsSent),
             invalidationsReceived: cluster.counters.value(.invalidationsReceived),
-            invalidationGaps: cluster.counters.value(.invalidationGaps), sharersDisplaced: cluster.counters.value(.sharersDisplaced),
-            journalEntries: engine.writes.journal.count, journalOverflows: cluster.counters.value(.journalOverflows),
-            slotsUnsettled: slots.unsettled, slotsOwed: slots.owed, slotsDirty: slots.dirty,
-            slotsSilent: voters.nonVotingSlotCount, loadersRunning: engine.loaders.count,
+            invalidationGaps: cluster.counters.value(.invalidationGaps),
+            sharersDisplaced: cluster.counters.value(.sharersDisplaced),
+            journalEntries: engine.writes.journal.count,
+            journalOverflows: cluster.counters.value(.journalOverflows),
+            slotsUnsettled: slots.unsettled,
+            slotsOwed: slots.owed,
+            slotsDirty: slots.dirty,
+            slotsSilent: voters.nonVotingSlotCount,
+            loadersRunning: engine.loaders.count,
             regions: (regions?.links ?? []).map { PeerSnapshot.Region($0.status) },
-            peerRequests: cluster.counters.value(.peerRequests), peerErrors: cluster.counters.value(.peerErrors),
-            invalidationsWaiting: engine.pendingRemovals.pendingCount)
+            peerRequests: cluster.counters.value(.peerRequests),
+            peerErrors: cluster.counters.value(.peerErrors),
+            invalidationsWaiting: engine.pendingRemovals.pendingCount
+        )
     }
 
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
         var reasons: [String] = []
-        let phase = cluster.lifecycle.currentPhase, routing = cluster.routing
+        let phase = cluster.lifecycle.currentPhase
+        let routing = cluster.routing
         switch phase {
-        case .idle: reasons.append("`run()` has not been called")
-        case .starting: reasons.append("the peer is starting")
-        case .discovering, .running, .alone: break
-        case .stopping: reasons.append("the peer is stopping")
-        case .stopped: reasons.append("the peer has stopped")
+        case .idle:
+            reasons.append("`run()` has not been called")
+        case .starting:
+            reasons.append("the peer is starting")
+        case .discovering, .running, .alone:
+            break
+        case .stopping:
+            reasons.append("the peer is stopping")
+        case .stopped:
+            reasons.append("the peer has stopped")
         }
-        if routing.view == nil { reasons.append("no member list yet") }
+        if routing.view == nil {
+            reasons.append("no member list yet")
+        }
         for value in everywhereValues.all where value.ageMilliseconds == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
         }
         if cluster.isObserver {
-            if cluster.directory.all().isEmpty { reasons.append("no connection to any peer") }
-            if routing.placement.isEmpty { reasons.append("no peer that holds slots is known") }
+            if cluster.directory.all().isEmpty {
+                reasons.append("no connection to any peer")
+            }
+            if routing.placement.isEmpty {
+                reasons.append("no peer that holds slots is known")
+            }
             return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
         }
-        if routing.view != nil, routing.placement.isEmpty { reasons.append("no peer holds slots: all have weight 0 or are leaving") }
+        if routing.view != nil, routing.placement.isEmpty {
+            reasons.append("no peer holds slots: all have weight 0 or are leaving")
+        }
         for member in routing.view?.placed ?? [] where member.id != cluster.me && cluster.directory.connection(to: member.id) == nil {
             reasons.append("no connection to peer \(member.id)")
         }
@@ -211,22 +244,36 @@ extension CachePeer {
             reasons.append(
                 transport.isSearching
                     ? "only newly started peers have been found, so the search continues"
-                    : "other peers have been found and are being placed")
-        case .searching: reasons.append("trying the addresses from `discovery`")
-        case .unlisted: reasons.append("`discovery` does not list this peer yet and may be incomplete; waiting up to 40 seconds")
-        case .undiscovered: reasons.append("`discovery` has not returned a result yet; see the log for the cause")
-        case .foreign(let address, let reason): reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
+                    : "other peers have been found and are being placed"
+            )
+        case .searching:
+            reasons.append("trying the addresses from `discovery`")
+        case .unlisted:
+            reasons.append("`discovery` does not list this peer yet and may be incomplete; waiting up to 40 seconds")
+        case .undiscovered:
+            reasons.append("`discovery` has not returned a result yet; see the log for the cause")
+        case .foreign(let address, let reason):
+            reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
         }
-        let needed = engine.caches.all.compactMap { $0.quorumSizes?.votersMin }.max() ?? 0, placed = routing.placement.members.count
-        if placed > 0, placed < needed { reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)") }
+        let needed = engine.caches.all.compactMap { $0.quorumSizes?.votersMin }.max() ?? 0
+        let placed = routing.placement.members.count
+        if placed > 0, placed < needed {
+            reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")
+        }
         if case .running = phase, routing.myIndex != nil, engine.replicator.lease.hasLapsed {
             reasons.append("this peer is not in contact with a majority of its cluster")
         }
         let slots = engine.replicator.counts
-        if slots.unsettled > 0 { reasons.append("\(slots.unsettled) slots are being fetched from other peers") }
+        if slots.unsettled > 0 {
+            reasons.append("\(slots.unsettled) slots are being fetched from other peers")
+        }
         let nonVoting = voters.nonVotingSlotCount
-        if nonVoting > 0 { reasons.append("this peer does not vote yet on \(nonVoting) slots of strict caches") }
-        if slots.dirty > 0 { reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified") }
+        if nonVoting > 0 {
+            reasons.append("this peer does not vote yet on \(nonVoting) slots of strict caches")
+        }
+        if slots.dirty > 0 {
+            reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified")
+        }
         return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
     }
 }
@@ -239,14 +286,28 @@ extension PeerSnapshot.Region {
 
 extension PeerSnapshot.Cache {
     init(_ cache: UntypedCache) {
-        let counters = cache.counters, usage = cache.store.usage(of: cache.index)
+        let counters = cache.counters
+        let usage = cache.store.usage(of: cache.index)
         self.init(
-            nearHits: counters.value(.nearHits), nearSamples: counters.value(.nearSamples), nearStale: counters.value(.nearStale),
-            ownHits: counters.value(.ownHits), peerHits: counters.value(.peerHits), misses: counters.misses, loads: counters.value(.loads),
-            loadErrors: counters.value(.loadErrors), coalescedWaits: counters.value(.coalescedWaits),
-            fallbackLoads: counters.value(.fallbackLoads), loadsRefused: counters.value(.loadsRefused), loadsRunning: cache.loadsRunning,
-            served: counters.value(.served), sets: counters.value(.sets), removes: counters.value(.removes), entries: usage.entries,
-            bytes: usage.bytes, audits: cache.auditor.map { _ in counters.value(.audits) },
-            staleValues: cache.auditor.map { _ in counters.value(.auditStale) })
+            nearHits: counters.value(.nearHits),
+            nearSamples: counters.value(.nearSamples),
+            nearStale: counters.value(.nearStale),
+            ownHits: counters.value(.ownHits),
+            peerHits: counters.value(.peerHits),
+            misses: counters.misses,
+            loads: counters.value(.loads),
+            loadErrors: counters.value(.loadErrors),
+            coalescedWaits: counters.value(.coalescedWaits),
+            fallbackLoads: counters.value(.fallbackLoads),
+            loadsRefused: counters.value(.loadsRefused),
+            loadsRunning: cache.loadsRunning,
+            served: counters.value(.served),
+            sets: counters.value(.sets),
+            removes: counters.value(.removes),
+            entries: usage.entries,
+            bytes: usage.bytes,
+            audits: cache.auditor.map { _ in counters.value(.audits) },
+            staleValues: cache.auditor.map { _ in counters.value(.auditStale) }
+        )
     }
 }

@@ -12,7 +12,8 @@ extension CachePeer {
         var record = MemberRecord(id: cluster.me, address: PeerAddress(host: configuration.bind.host, port: 0))
         record.name = configuration.identity.name
         record.versionHigh = configuration.maxProtocolVersion
-        let member = Member(record, status: .alive), me = record.id
+        let member = Member(record, status: .alive)
+        let me = record.id
         let view = MembershipView(me: me, members: [member], version: 1, digest: member.digestPart)
         cluster.table.publish(Routing(placement: .single(PlacementMember(id: me), digest: view.digest), me: me, view: view))
         engine.store.adoptAllSlots()
@@ -21,12 +22,16 @@ extension CachePeer {
         // A test may release the peer and keep only a cache handle. Keep the engine running until the peer and all handles are gone.
         cluster.tasks.start { [engine, weak usage] in
             var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
-            for plugin in engine.plugins.all { await plugin.start() }
+            for plugin in engine.plugins.all {
+                await plugin.start()
+            }
             while !Task.isCancelled, isInUse {
                 engine.tickLocally()
                 try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
             }
-            if !isInUse { engine.stop() }
+            if !isInUse {
+                engine.stop()
+            }
         }
     }
 
@@ -47,7 +52,9 @@ extension CachePeer {
     }
 
     /// Partitions this peer from the peers at `addresses`. Call it on both sides. An empty list heals the partition.
-    package func partition(from addresses: [String]) { transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) })) }
+    package func partition(from addresses: [String]) {
+        transport.cutOff(from: Set(addresses.compactMap { PeerAddress($0) }))
+    }
 
     /// Whether ``run()`` has started the search for other peers.
     package var hasStarted: Bool { cluster.lifecycle.transport != nil }

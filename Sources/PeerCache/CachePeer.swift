@@ -47,35 +47,63 @@ public final class CachePeer: Service, Sendable {
 
     /// Validates the configuration and creates a peer. No sockets are opened until the peer runs.
     /// - Throws: `.invalidConfiguration`, with a message that names the property, its value and the allowed values.
-    public convenience init(configuration: CachePeerConfiguration) throws { try self.init(configuration: configuration, me: .random()) }
+    public convenience init(configuration: CachePeerConfiguration) throws {
+        try self.init(configuration: configuration, me: .random())
+    }
 
     init(
-        configuration: CachePeerConfiguration, me: PeerID, clock: ClusterClock = ClusterClock(),
+        configuration: CachePeerConfiguration,
+        me: PeerID,
+        clock: ClusterClock = ClusterClock(),
         makePeerID: @escaping @Sendable () -> PeerID = { .random() }
     ) throws {
         let validated = try configuration.validated(me: me)
-        (self.configuration, hashKey, self.makePeerID) = (configuration, validated.hashKey, makePeerID)
+        self.configuration = configuration
+        hashKey = validated.hashKey
+        self.makePeerID = makePeerID
         let store: ByteStore
-        do { store = try ByteStore(limit: validated.storeBytes, policy: configuration.eviction.kind, shards: nil) } catch {
+        do {
+            store = try ByteStore(limit: validated.storeBytes, policy: configuration.eviction.kind, shards: nil)
+        } catch {
             throw PeerCacheError(.invalidConfiguration, "memory: \(error)", underlying: error)
         }
         let cluster = Cluster(
-            name: configuration.cluster, me: me, isObserver: configuration.role == .observer, requestTimeout: configuration.requestTimeout,
-            valueBytesMax: validated.valueBytesMax, valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),
-            clock: clock, logger: configuration.logger)
+            name: configuration.cluster,
+            me: me,
+            isObserver: configuration.role == .observer,
+            requestTimeout: configuration.requestTimeout,
+            valueBytesMax: validated.valueBytesMax,
+            valueLimitDescription: configuration.describeValueLimit(validated.valueBytesMax),
+            clock: clock,
+            logger: configuration.logger
+        )
         let engine = Engine(
-            cluster: cluster, store: store, memoryBytes: configuration.memory.bytes, loadsMax: configuration.limits.loadsMax,
-            isolationTimeout: configuration.isolationTimeout, replica: validated.replica, gossip: validated.transport.gossip)
+            cluster: cluster,
+            store: store,
+            memoryBytes: configuration.memory.bytes,
+            loadsMax: configuration.limits.loadsMax,
+            isolationTimeout: configuration.isolationTimeout,
+            replica: validated.replica,
+            gossip: validated.transport.gossip
+        )
         self.engine = engine
 
-        let caches = engine.caches, callers = engine.callers, outboxBytes = max(1 << 20, min(configuration.memory.bytes / 16, 16 << 20))
+        let caches = engine.caches
+        let callers = engine.callers
+        let outboxBytes = max(1 << 20, min(configuration.memory.bytes / 16, 16 << 20))
         voters = VoterDriver(cluster: cluster, caches: caches, replicator: engine.replicator, configuration: validated.voters) {
             [weak updater = engine.updater] in updater?.cachesChanged(isStrict: true)
         }
         tier = try (cluster.isObserver ? nil : configuration.tier).map {
             Tier(
-                try $0.makeStore(configuration), keepFor: $0.keepFor, timeout: $0.timeout, outboxBytes: outboxBytes, cluster: cluster,
-                caches: caches, replicator: engine.replicator)
+                try $0.makeStore(configuration),
+                keepFor: $0.keepFor,
+                timeout: $0.timeout,
+                outboxBytes: outboxBytes,
+                cluster: cluster,
+                caches: caches,
+                replicator: engine.replicator
+            )
         }
         let links = configuration.otherRegions.sorted { $0.key < $1.key }.map { name, discovery in
             RegionLink(name, cluster: cluster, caches: caches, outboxBytes: outboxBytes) {
@@ -89,7 +117,10 @@ public final class CachePeer: Service, Sendable {
         identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast))
 
         let hosting = CacheHosting(
-            caches: caches, links: engine.links, dependencies: engine.dependencies, isObserver: cluster.isObserver,
+            caches: caches,
+            links: engine.links,
+            dependencies: engine.dependencies,
+            isObserver: cluster.isObserver,
             storeBytes: store.memory.limit
         ) { [weak self] name, options, types in self?.register(name, options: options, types: types, loader: nil) }
         let plugins: [(any Plugin)?] = [
@@ -102,26 +133,38 @@ public final class CachePeer: Service, Sendable {
     }
 
     static func identity(
-        _ configuration: TransportConfiguration, _ cluster: Cluster, _ handler: any PeerRequestHandler, _ broadcast: EventBroadcast
+        _ configuration: TransportConfiguration,
+        _ cluster: Cluster,
+        _ handler: any PeerRequestHandler,
+        _ broadcast: EventBroadcast
     ) -> Identity {
         let (refutations, refutationSignal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let (duplicates, duplicateSignal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         let transport = PeerTransport(
-            configuration, clock: cluster.clock, directory: cluster.directory, requestHandler: handler,
+            configuration,
+            clock: cluster.clock,
+            directory: cluster.directory,
+            requestHandler: handler,
             onEvent: { event, view in
                 switch event {
-                case .selfRefuted: refutationSignal.yield()
-                case .duplicateIdentity: duplicateSignal.yield()
-                default: break
+                case .selfRefuted:
+                    refutationSignal.yield()
+                case .duplicateIdentity:
+                    duplicateSignal.yield()
+                default:
+                    break
                 }
                 MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
                 broadcast.send(event) { (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) } }
-            })
+            }
+        )
         return Identity(transport: transport, refutations: refutations, duplicates: duplicates)
     }
 
-    deinit { engine.caches.close() }
+    deinit {
+        engine.caches.close()
+    }
 
     /// This peer's ID, as 32 hexadecimal digits. It changes at every start and after ``PeerEvent/duplicateIdentity(old:new:)``.
     public var id: String { cluster.me.description }
@@ -148,7 +191,11 @@ public final class CachePeer: Service, Sendable {
     ///   - options: The cache's expiry, replication and loading settings.
     ///   - loader: Loads a value on the key's owner, or returns nil if the key does not exist. Without a loader, a miss returns nil.
     public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        codec: ValueCodec<Value>,
+        options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> Value?)? = nil
     ) -> Cache<Key, Value> {
         let erased: ErasedLoader? = loader.map { loader in
@@ -161,7 +208,11 @@ public final class CachePeer: Service, Sendable {
     /// receives the old value, or nil if there is none or if it was built from inputs with a TTL. Return the old value if the data source
     /// reports "not modified". The other parameters are the same as with a plain loader.
     public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        codec: ValueCodec<Value>,
+        options: CacheOptions = .init(),
         loader: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>
     ) -> Cache<Key, Value> {
         register(name, codec, options, ErasedLoader(tagNames(name), codec, receivesOldValue: true, returnsLoaded: true, loader))
@@ -179,32 +230,51 @@ public final class CachePeer: Service, Sendable {
     ///   - batch: The maximum number of keys per call, clamped to 1...10,000. `getMany` sends each owner up to 1,024 keys at a time.
     ///   - loader: Loads the values of the keys. A key that is omitted from the result has no value.
     public func cache<Key: CacheKey, Value: Sendable>(
-        _ name: String, key: Key.Type, value: Value.Type, codec: ValueCodec<Value>, options: CacheOptions = .init(), batch: Int,
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        codec: ValueCodec<Value>,
+        options: CacheOptions = .init(),
+        batch: Int,
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     ) -> Cache<Key, Value> {
-        let countMax = max(1, min(batch, 10_000)), batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
+        let countMax = max(1, min(batch, 10_000))
+        let batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
         var erased = ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: true) { key, _ in
             try await batcher.load(key)
         }
-        (erased.batchSize, erased.batcher) = (countMax, batcher)
+        erased.batchSize = countMax
+        erased.batcher = batcher
         return register(name, codec, options, erased)
     }
 
-    private func tagNames(_ cache: String) -> TagNames { TagNames(cache: cache, secret: hashKey.hashSecret(cache: cache)) }
+    private func tagNames(_ cache: String) -> TagNames {
+        TagNames(cache: cache, secret: hashKey.hashSecret(cache: cache))
+    }
 
     private func register<Key: CacheKey, Value: Sendable>(
-        _ name: String, _ codec: ValueCodec<Value>, _ options: CacheOptions, _ loader: ErasedLoader?
+        _ name: String,
+        _ codec: ValueCodec<Value>,
+        _ options: CacheOptions,
+        _ loader: ErasedLoader?
     ) -> Cache<Key, Value> {
         var types = CacheTypes(
-            key: String(reflecting: Key.self), value: String(reflecting: Value.self), codec: codec.name,
-            isVersioned: codec.isVersioned, local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)])
+            key: String(reflecting: Key.self),
+            value: String(reflecting: Value.self),
+            codec: codec.name,
+            isVersioned: codec.isVersioned,
+            local: [ObjectIdentifier(Key.self), ObjectIdentifier(Value.self)]
+        )
         types.hasObjects = ValueType.hasObjects(Value.self)
         return Cache(untyped: register(name, options: options, types: types, loader: loader), codec: codec)
     }
 
     /// Registers a cache that stores `Codable` values as JSON. Bytes, strings and buffers have their own overloads, which do not use JSON.
     public func cache<Key: CacheKey, Value: Codable & Sendable>(
-        _ name: String, key: Key.Type, value: Value.Type, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: Value.Type,
+        options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> Value?)? = nil
     ) -> Cache<Key, Value> {
         cache(name, key: key, value: value, codec: .json, options: options, loader: loader)
@@ -212,7 +282,10 @@ public final class CachePeer: Service, Sendable {
 
     /// Registers a cache that stores raw bytes.
     public func cache<Key: CacheKey>(
-        _ name: String, key: Key.Type, value: [UInt8].Type, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: [UInt8].Type,
+        options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> [UInt8]?)? = nil
     ) -> Cache<Key, [UInt8]> {
         cache(name, key: key, value: value, codec: .bytes, options: options, loader: loader)
@@ -220,7 +293,10 @@ public final class CachePeer: Service, Sendable {
 
     /// Registers a cache that stores strings as UTF-8.
     public func cache<Key: CacheKey>(
-        _ name: String, key: Key.Type, value: String.Type, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: String.Type,
+        options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> String?)? = nil
     ) -> Cache<Key, String> {
         cache(name, key: key, value: value, codec: .utf8, options: options, loader: loader)
@@ -228,7 +304,10 @@ public final class CachePeer: Service, Sendable {
 
     /// Registers a cache that stores the readable bytes of buffers.
     public func cache<Key: CacheKey>(
-        _ name: String, key: Key.Type, value: ByteBuffer.Type, options: CacheOptions = .init(),
+        _ name: String,
+        key: Key.Type,
+        value: ByteBuffer.Type,
+        options: CacheOptions = .init(),
         loader: (@Sendable (Key) async throws -> ByteBuffer?)? = nil
     ) -> Cache<Key, ByteBuffer> {
         cache(name, key: key, value: value, codec: .buffer, options: options, loader: loader)
@@ -236,5 +315,7 @@ public final class CachePeer: Service, Sendable {
 }
 
 extension PeerID {
-    static func random() -> PeerID { PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max)) }
+    static func random() -> PeerID {
+        PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max))
+    }
 }

@@ -27,21 +27,29 @@ extension CachePeerConfiguration {
     /// - Throws: `.invalidConfiguration` if a variable is invalid, or if a production setup lacks its secret or its peers. The message says
     ///   what to set.
     public static func fromEnvironment(
-        cluster: String, environment: [String: String]? = nil, logger: Logger = Logger(label: "peercache")
+        cluster: String,
+        environment: [String: String]? = nil,
+        logger: Logger = Logger(label: "peercache")
     ) throws(PeerCacheError) -> CachePeerConfiguration {
         try CachePeerConfiguration(
-            cluster: cluster, environment: environment ?? ProcessInfo.processInfo.environment, logger: logger,
-            isReleaseBuild: isReleaseBuild)
+            cluster: cluster,
+            environment: environment ?? ProcessInfo.processInfo.environment,
+            logger: logger,
+            isReleaseBuild: isReleaseBuild
+        )
     }
 
     init(cluster: String, environment: [String: String], logger: Logger, isReleaseBuild: Bool) throws(PeerCacheError) {
         let settings = Settings(environment: environment, logger: logger)
         settings.warnOfUnknownVariables(in: environment)
         try self.init(settings, defaultCluster: cluster)
-        (settingNames.bind, settingNames.minimumPeers) = ("bind (\(Settings.variable("bind")))", Settings.variable("minimumPeers"))
+        settingNames.bind = "bind (\(Settings.variable("bind")))"
+        settingNames.minimumPeers = Settings.variable("minimumPeers")
         if let admin, admin.token == nil, !admin.isLoopback {
             throw settings.invalidValueError(
-                "admin", "other machines can reach this address, so set PEERCACHE_ADMIN_TOKEN to the output of `openssl rand -hex 16`")
+                "admin",
+                "other machines can reach this address, so set PEERCACHE_ADMIN_TOKEN to the output of `openssl rand -hex 16`"
+            )
         }
         guard let productionSetting = Self.productionSettings.first(where: { settings.text($0, isSecret: true) != nil }) else {
             useDevelopmentAddresses(in: .current(isReleaseBuild: isReleaseBuild))
@@ -52,7 +60,8 @@ extension CachePeerConfiguration {
         guard missingProductionSettings.isEmpty else {
             throw Settings.configurationError(
                 "\(Settings.variable(productionSetting)) is set, but the setup is incomplete. "
-                    + missingProductionSettings.joined(separator: " "))
+                    + missingProductionSettings.joined(separator: " ")
+            )
         }
     }
 
@@ -66,12 +75,14 @@ extension CachePeerConfiguration {
         if case .none = discovery.kind {
             advice.append(
                 "Set PEERCACHE_DNS to a name that resolves to all instances, as in shop.internal:7600, or list their addresses in "
-                    + "PEERCACHE_PEERS, as in 10.0.0.1:7600,10.0.0.2:7600. A single instance can list itself.")
+                    + "PEERCACHE_PEERS, as in 10.0.0.1:7600,10.0.0.2:7600. A single instance can list itself."
+            )
         }
         if security == nil, !bind.isLoopback {
             advice.append(
                 "Set PEERCACHE_SECRET to the output of `openssl rand -hex 32`, or PEERCACHE_SECRET_FILE to a file that contains it. "
-                    + "Use the same secret on all instances.")
+                    + "Use the same secret on all instances."
+            )
         }
         return advice
     }
@@ -79,11 +90,13 @@ extension CachePeerConfiguration {
     /// The port at which discovery expects every peer, or nil if the ports differ or are not known yet.
     private var discoveryPort: Int? {
         switch discovery.kind {
-        case .dns(_, let port): return port
+        case .dns(_, let port):
+            return port
         case .peers(let addresses):
             let ports = addresses.compactMap { PeerAddress($0)?.port }
             return Set(ports).count == 1 ? Int(ports[0]) : nil
-        case .none, .services, .custom: return nil
+        case .none, .services, .custom:
+            return nil
         }
     }
 }

@@ -27,7 +27,9 @@ extension CachePeerConfiguration {
     /// A list can be a comma-separated string. Unknown `PEERCACHE_` variables in the process's environment are logged as warnings.
     ///
     /// - Throws: ``PeerCacheError/Code/invalidConfiguration`` for an invalid setting. The message names it, its value and the fix.
-    public init(reading config: ConfigReader) throws(PeerCacheError) { try self.init(reading: config, logger: Logger(label: "peercache")) }
+    public init(reading config: ConfigReader) throws(PeerCacheError) {
+        try self.init(reading: config, logger: Logger(label: "peercache"))
+    }
 
     /// Reads the settings like ``init(reading:)``. Warnings about them go to `logger`, which also becomes the peer's ``logger``.
     public init(reading config: ConfigReader, logger: Logger) throws(PeerCacheError) {
@@ -46,10 +48,18 @@ extension Settings {
             let key = ConfigKey([name])
             // A configuration file may store the setting as a number, a Boolean or a list.
             var text: String? = config.string(forKey: key, isSecret: isSecret)
-            if text == nil { text = config.int(forKey: key, isSecret: isSecret)?.description }
-            if text == nil { text = config.double(forKey: key, isSecret: isSecret)?.description }
-            if text == nil { text = config.bool(forKey: key, isSecret: isSecret)?.description }
-            if text == nil { text = config.stringArray(forKey: key, isSecret: isSecret)?.joined(separator: ",") }
+            if text == nil {
+                text = config.int(forKey: key, isSecret: isSecret)?.description
+            }
+            if text == nil {
+                text = config.double(forKey: key, isSecret: isSecret)?.description
+            }
+            if text == nil {
+                text = config.bool(forKey: key, isSecret: isSecret)?.description
+            }
+            if text == nil {
+                text = config.stringArray(forKey: key, isSecret: isSecret)?.joined(separator: ",")
+            }
             return text
         }
     }

@@ -25,6 +25,7 @@ public struct CachePeerConfiguration: Sendable {
             }
         }
     }
+
     /// The number of consecutive ports after `bind.port` to try if that port is in use. Choosing another port resets it.
     var fallbackPortCount: UInt16 = 0
     /// Whether the peer warns at startup that it cannot reach other machines. Choosing another port resets it.
@@ -39,6 +40,7 @@ public struct CachePeerConfiguration: Sendable {
     public var discovery = Discovery.none {
         didSet { developmentScope = nil }
     }
+
     /// Restricts a development cluster to one user and checkout. It is nil outside development mode.
     var developmentScope: DevelopmentScope?
     /// Whether `discovery` lists the loopback ports that development mode has chosen. They may be unused, or belong to other programs.
@@ -143,7 +145,9 @@ public struct CachePeerConfiguration: Sendable {
     public var metricsFactory: (any MetricsFactory)?
 
     /// Creates a configuration with default settings for the named cluster.
-    public init(cluster: String) { self.cluster = cluster }
+    public init(cluster: String) {
+        self.cluster = cluster
+    }
 
     /// Describes the size limit for values and the setting that it comes from. Error messages use this text.
     func describeValueLimit(_ limit: Int) -> String {
@@ -187,11 +191,19 @@ public struct CachePeerConfiguration: Sendable {
         public var bytes: Int
 
         /// Returns an amount of `count` bytes.
-        public static func bytes(_ count: Int) -> ByteCount { ByteCount(bytes: count) }
+        public static func bytes(_ count: Int) -> ByteCount {
+            ByteCount(bytes: count)
+        }
+
         /// Returns `count` times 1,048,576 bytes, saturating on overflow.
-        public static func megabytes(_ count: Int) -> ByteCount { multiple(of: 1 << 20, count) }
+        public static func megabytes(_ count: Int) -> ByteCount {
+            multiple(of: 1 << 20, count)
+        }
+
         /// Returns `count` times 1,073,741,824 bytes, saturating on overflow.
-        public static func gigabytes(_ count: Int) -> ByteCount { multiple(of: 1 << 30, count) }
+        public static func gigabytes(_ count: Int) -> ByteCount {
+            multiple(of: 1 << 30, count)
+        }
 
         private static func multiple(of unit: Int, _ count: Int) -> ByteCount {
             let (bytes, overflow) = count.multipliedReportingOverflow(by: unit)
@@ -235,19 +247,32 @@ public struct CachePeerConfiguration: Sendable {
             case services(String)
             case custom(any PeerDiscovery)
         }
+
         let kind: Kind
 
         /// Provides no addresses, so this peer waits for another peer to connect to it.
         public static let none = Discovery(kind: .none)
+
         /// Uses a fixed list of `host:port` addresses, which may include this peer's own. Put IPv6 addresses in brackets.
-        public static func peers(_ addresses: [String]) -> Discovery { Discovery(kind: .peers(addresses)) }
+        public static func peers(_ addresses: [String]) -> Discovery {
+            Discovery(kind: .peers(addresses))
+        }
+
         /// Uses all A and AAAA records of a name, such as a headless service. The name is resolved again for each query.
-        public static func dns(_ name: String, port: Int) -> Discovery { Discovery(kind: .dns(name, port: port)) }
+        public static func dns(_ name: String, port: Int) -> Discovery {
+            Discovery(kind: .dns(name, port: port))
+        }
+
         /// Uses the targets and ports in the SRV records of a name such as `_cache._tcp.shop.default.svc.cluster.local`. The name is
         /// resolved again for each query.
-        public static func dns(service name: String) -> Discovery { Discovery(kind: .services(name)) }
+        public static func dns(service name: String) -> Discovery {
+            Discovery(kind: .services(name))
+        }
+
         /// Uses an address source that the application provides.
-        public static func custom(_ source: any PeerDiscovery) -> Discovery { Discovery(kind: .custom(source)) }
+        public static func custom(_ source: any PeerDiscovery) -> Discovery {
+            Discovery(kind: .custom(source))
+        }
     }
 
     /// How peers authenticate each other and protect their traffic.
@@ -257,6 +282,7 @@ public struct CachePeerConfiguration: Sendable {
             case mutualTLS(certificate: String, key: String, roots: String, names: [String])
             case insecure
         }
+
         let kind: Kind
 
         /// Authenticates peers with a shared secret, which is never sent, and encrypts their traffic with AES-256-GCM. Use the output of
@@ -268,6 +294,7 @@ public struct CachePeerConfiguration: Sendable {
         public static func sharedSecret(_ secret: String, accepting: [String] = []) -> Security {
             Security(kind: .sharedSecret(secret, accepting: accepting))
         }
+
         /// Authenticates peers with certificates over TLS 1.3. Requires the `TLS` package trait.
         ///
         /// The files are reloaded every ten seconds, and changes apply to new connections. Peers that use TLS cannot connect to peers that
@@ -284,6 +311,7 @@ public struct CachePeerConfiguration: Sendable {
         public static func mutualTLS(certificate: String, key: String, roots: String, names: [String]) -> Security {
             Security(kind: .mutualTLS(certificate: certificate, key: key, roots: roots, names: names))
         }
+
         /// Lets anyone who can reach the port read and write the caches. A warning is logged at every start.
         public static let insecure = Security(kind: .insecure)
     }
@@ -295,6 +323,7 @@ public struct CachePeerConfiguration: Sendable {
         var bind = "bind"
         var minimumPeers = "it"
     }
+
     /// The resource limits that protect a peer from overload.
     public struct Limits: Sendable {
         /// The maximum size of a value, 1 byte...64 MiB. Defaults to 8 MiB, but is capped at `memory * 3 / 32` (6 MiB by default).

@@ -23,7 +23,9 @@ public struct HashRing: Sendable {
 
     /// Creates an empty ring.
     /// - Parameter virtualNodes: The points per unit of weight, clamped to 1...4,096. More points balance better but use more memory.
-    public init(virtualNodes: Int = 150) { self.virtualNodes = min(max(virtualNodes, 1), 4096) }
+    public init(virtualNodes: Int = 150) {
+        self.virtualNodes = min(max(virtualNodes, 1), 4096)
+    }
 
     /// Adds a node, or changes the weight of an existing node.
     /// - Parameters:
@@ -34,7 +36,9 @@ public struct HashRing: Sendable {
         remove(node)
         let index = nodes.partitioningIndex { $0 >= node }
         nodes.insert(node, at: index)
-        for point in points.indices where points[point].node >= index { points[point].node += 1 }
+        for point in points.indices where points[point].node >= index {
+            points[point].node += 1
+        }
         for number in 0..<(virtualNodes * min(max(weight, 0), 1000)) {
             // Start at seed 1, because keys are hashed with seed 0. Otherwise a key equal to a node's name would always map to that node.
             points.append(Point(position: publicHash(node, seed: UInt64(number) + 1), node: index))
@@ -48,7 +52,9 @@ public struct HashRing: Sendable {
         guard index < nodes.count, nodes[index] == node else { return }
         nodes.remove(at: index)
         points.removeAll { $0.node == index }
-        for point in points.indices where points[point].node > index { points[point].node -= 1 }
+        for point in points.indices where points[point].node > index {
+            points[point].node -= 1
+        }
     }
 
     /// Returns the node for a key, or nil if no node has a positive weight. Takes O(log n) time.
@@ -64,11 +70,15 @@ public struct HashRing: Sendable {
         let first = firstPoint(atOrAfter: publicHash(key))
         for step in points.indices where found.count < min(count, nodes.count) {
             let node = points[(first + step) % points.count].node
-            if !found.contains(node) { found.append(node) }
+            if !found.contains(node) {
+                found.append(node)
+            }
         }
         return found.map { nodes[$0] }
     }
 
     /// Returns the index of the first point at or after `hash`, or `points.count` if there is none. Callers wrap around.
-    private func firstPoint(atOrAfter hash: UInt64) -> Int { points.partitioningIndex { $0.position >= hash } }
+    private func firstPoint(atOrAfter hash: UInt64) -> Int {
+        points.partitioningIndex { $0.position >= hash }
+    }
 }

@@ -53,17 +53,29 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
 extension KeyExplanation {
     /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
-        let cluster = cache.cluster, routing = cluster.routing, deadline = cluster.makeDeadline()
-        let owner = routing.owner(key.hash), replicaIDs = routing.replicas(key.hash, copies: cache.options.copies)
+        let cluster = cache.cluster
+        let routing = cluster.routing
+        let deadline = cluster.makeDeadline()
+        let owner = routing.owner(key.hash)
+        let replicaIDs = routing.replicas(key.hash, copies: cache.options.copies)
         let hasNearCopy = key.withView {
             cache.near.contains(
-                hash: key.hash, cache: cache.index.value, key: $0.bytes, nowMilliseconds: ClusterClock.monotonicMilliseconds)
+                hash: key.hash,
+                cache: cache.index.value,
+                key: $0.bytes,
+                nowMilliseconds: ClusterClock.monotonicMilliseconds
+            )
         }
         self.init(
-            slot: key.slot.index, owner: owner?.description,
+            slot: key.slot.index,
+            owner: owner?.description,
             ownerAddress: owner.flatMap { routing.view?.member($0)?.record.address.description },
-            isOwnedHere: owner == routing.me, replicas: replicaIDs.map(\.description), isHeld: false, hasNearCopy: hasNearCopy,
-            lastRead: cache.history.last(key.hash).map(ReadSource.init))
+            isOwnedHere: owner == routing.me,
+            replicas: replicaIDs.map(\.description),
+            isHeld: false,
+            hasNearCopy: hasNearCopy,
+            lastRead: cache.history.last(key.hash).map(ReadSource.init)
+        )
         for replica in replicaIDs where answeredBy == nil {
             let response =
                 replica == routing.me
@@ -80,9 +92,12 @@ extension KeyExplanation {
                 dropReason = cause?.name
                 let peer = miss == .expired || miss == .evicted ? replica : miss == .removed ? routing.view?.peer(of: removal) : nil
                 lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age.map { Int64(clamping: $0) }, peer: peer?.description)
-            case .unanswered(.cancelled): throw CancellationError()
-            case .unanswered: continue
-            default: break
+            case .unanswered(.cancelled):
+                throw CancellationError()
+            case .unanswered:
+                continue
+            default:
+                break
             }
             answeredBy = replica.description
         }
@@ -110,14 +125,22 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
     public var description: String {
         let summary =
             switch loss {
-            case nil: "written"
-            case .neverHeld?: "no record of being cached"
-            case .expired?: "expired"
-            case .evicted?: "evicted to free memory"
-            case .removed?: "removed"
-            case .removedByTag?: "removed by tag"
-            case .undecodable?: "failed to decode"
-            case .ownerLost?: "lost with its replicas"
+            case nil:
+                "written"
+            case .neverHeld?:
+                "no record of being cached"
+            case .expired?:
+                "expired"
+            case .evicted?:
+                "evicted to free memory"
+            case .removed?:
+                "removed"
+            case .removedByTag?:
+                "removed by tag"
+            case .undecodable?:
+                "failed to decode"
+            case .ownerLost?:
+                "lost with its replicas"
             }
         return summary + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
     }

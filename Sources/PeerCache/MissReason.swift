@@ -41,44 +41,66 @@ extension MissReason {
     init(_ miss: WireMiss) {
         self =
             switch miss {
-            case .neverHeld: .neverHeld
-            case .expired: .expired
-            case .evicted: .evicted
-            case .removed: .removed
-            case .removedByTag: .removedByTag
-            case .undecodable: .undecodable
-            case .ownerLost: .ownerLost
+            case .neverHeld:
+                .neverHeld
+            case .expired:
+                .expired
+            case .evicted:
+                .evicted
+            case .removed:
+                .removed
+            case .removedByTag:
+                .removedByTag
+            case .undecodable:
+                .undecodable
+            case .ownerLost:
+                .ownerLost
             }
     }
 
     var wire: WireMiss {
         switch self {
-        case .neverHeld: .neverHeld
-        case .expired: .expired
-        case .evicted: .evicted
-        case .removed: .removed
-        case .removedByTag: .removedByTag
-        case .undecodable: .undecodable
-        case .ownerLost: .ownerLost
+        case .neverHeld:
+            .neverHeld
+        case .expired:
+            .expired
+        case .evicted:
+            .evicted
+        case .removed:
+            .removed
+        case .removedByTag:
+            .removedByTag
+        case .undecodable:
+            .undecodable
+        case .ownerLost:
+            .ownerLost
         }
     }
 }
 
 extension Cache {
     /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or is no longer remembered.
-    package func lastMiss(_ key: Key) -> MissReason? { untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init) }
+    package func lastMiss(_ key: Key) -> MissReason? {
+        untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init)
+    }
 }
 
 extension ReadSource {
     init(_ source: ValueSource) {
         self =
             switch source {
-            case .near: .near
-            case .own: .own
-            case .peer: .peer
-            case .fallback: .fallback
-            case .loaded: .loaded
-            case .absent: .absent
+            case .near:
+                .near
+            case .own:
+                .own
+            case .peer:
+                .peer
+            case .fallback:
+                .fallback
+            case .loaded:
+                .loaded
+            case .absent:
+                .absent
             }
     }
 }

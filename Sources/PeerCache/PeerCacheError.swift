@@ -77,13 +77,24 @@ extension PeerCacheError: CodedError {
     static func converting(_ error: any Error) -> any Error {
         guard let error = error as? EngineError else { return error }
         return PeerCacheError(
-            Code(kind: error.kind), error.message, underlying: error.underlying.map(converting), file: error.file, line: error.line)
+            Code(kind: error.kind),
+            error.message,
+            underlying: error.underlying.map(converting),
+            file: error.file,
+            line: error.line
+        )
     }
 
     package static func converting<Result>(_ body: () async throws -> Result) async throws -> Result {
-        do { return try await body() } catch { throw converting(error) }
+        do {
+            return try await body()
+        } catch {
+            throw converting(error)
+        }
     }
 
     /// Counts the failure of an operation in the cache's metrics, and converts the error.
-    static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error { converting(cache.recordFailure(error)) }
+    static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error {
+        converting(cache.recordFailure(error))
+    }
 }

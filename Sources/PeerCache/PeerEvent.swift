@@ -73,21 +73,36 @@ extension PeerEvent {
     init?(_ event: MembershipEvent) {
         let converted: PeerEvent? =
             switch event {
-            case .joined(let record), .returned(let record): .joined(Member(record))
-            case .updated(let record): .updated(Member(record))
-            case .suspected(let peer): .suspected(id: peer.description)
-            case .refuted(let peer): .refuted(id: peer.description)
-            case .leaving(let peer): .leaving(id: peer.description)
-            case .left(let peer): .left(id: peer.description)
-            case .dead(let peer, let cause): .dead(id: peer.description, Cause(cause))
-            case .placementChanged(let digest): .placementChanged(digest: digest)
-            case .selfRefuted: .returned
-            case .addressUnreachable(let address): .addressUnreachable(address.description)
-            case .addressConflict(let first, let second): .addressConflict(id: first.description, other: second.description)
-            case .isolated: .isolated
-            case .foreignPeer(let address, let reason): .foreignPeer(address: address.description, reason: "\(reason)")
-            case .clockSkew(let address): .clockSkew(address: address.description)
-            case .duplicateIdentity, .duplicateSuspected: nil  // Reported once the peer has taken a new ID.
+            case .joined(let record), .returned(let record):
+                .joined(Member(record))
+            case .updated(let record):
+                .updated(Member(record))
+            case .suspected(let peer):
+                .suspected(id: peer.description)
+            case .refuted(let peer):
+                .refuted(id: peer.description)
+            case .leaving(let peer):
+                .leaving(id: peer.description)
+            case .left(let peer):
+                .left(id: peer.description)
+            case .dead(let peer, let cause):
+                .dead(id: peer.description, Cause(cause))
+            case .placementChanged(let digest):
+                .placementChanged(digest: digest)
+            case .selfRefuted:
+                .returned
+            case .addressUnreachable(let address):
+                .addressUnreachable(address.description)
+            case .addressConflict(let first, let second):
+                .addressConflict(id: first.description, other: second.description)
+            case .isolated:
+                .isolated
+            case .foreignPeer(let address, let reason):
+                .foreignPeer(address: address.description, reason: "\(reason)")
+            case .clockSkew(let address):
+                .clockSkew(address: address.description)
+            case .duplicateIdentity, .duplicateSuspected:
+                nil  // Reported once the peer has taken a new ID.
             }
         guard let converted else { return nil }
         self = converted
@@ -98,9 +113,12 @@ extension PeerEvent.Cause {
     init(_ cause: DeathCause) {
         self =
             switch cause {
-            case .silent: .silent
-            case .crashed: .crashed
-            case .replaced: .replaced
+            case .silent:
+                .silent
+            case .crashed:
+                .crashed
+            case .replaced:
+                .replaced
             }
     }
 }

@@ -27,7 +27,9 @@ package struct KeyReport: Sendable {
         package var peer: String?
 
         package init(loss: WireMiss? = nil, millisecondsAgo: Int64? = nil, peer: String? = nil) {
-            (self.loss, self.millisecondsAgo, self.peer) = (loss, millisecondsAgo, peer)
+            self.loss = loss
+            self.millisecondsAgo = millisecondsAgo
+            self.peer = peer
         }
     }
 
@@ -44,12 +46,27 @@ package struct KeyReport: Sendable {
     package var dropReason: String?
 
     package init(
-        slot: Int, owner: String? = nil, replicas: [String], answeredBy: String? = nil, isStored: Bool, stamp: String? = nil,
-        ttlLeftMilliseconds: Int64? = nil, hasNearCopy: Bool, lastRead: ValueSource? = nil, lastEvent: Event? = nil,
+        slot: Int,
+        owner: String? = nil,
+        replicas: [String],
+        answeredBy: String? = nil,
+        isStored: Bool,
+        stamp: String? = nil,
+        ttlLeftMilliseconds: Int64? = nil,
+        hasNearCopy: Bool,
+        lastRead: ValueSource? = nil,
+        lastEvent: Event? = nil,
         dropReason: String? = nil
     ) {
-        (self.slot, self.owner, self.replicas, self.answeredBy, self.isStored) = (slot, owner, replicas, answeredBy, isStored)
-        (self.stamp, self.ttlLeftMilliseconds, self.hasNearCopy, self.lastRead) = (stamp, ttlLeftMilliseconds, hasNearCopy, lastRead)
+        self.slot = slot
+        self.owner = owner
+        self.replicas = replicas
+        self.answeredBy = answeredBy
+        self.isStored = isStored
+        self.stamp = stamp
+        self.ttlLeftMilliseconds = ttlLeftMilliseconds
+        self.hasNearCopy = hasNearCopy
+        self.lastRead = lastRead
         self.lastEvent = lastEvent
         self.dropReason = dropReason
     }
@@ -59,7 +76,9 @@ package struct KeyReport: Sendable {
 package struct KeyLookupError: Error, Sendable {
     let message: String
 
-    package init(message: String) { self.message = message }
+    package init(message: String) {
+        self.message = message
+    }
 
     package static let unknownCache = KeyLookupError(message: "This peer has no cache with that name.")
 }

@@ -4,9 +4,13 @@
 extension Duration {
     /// Returns a duration of `count` minutes.
     @_disfavoredOverload
-    public static func minutes(_ count: Int) -> Duration { .seconds(Int32(clamping: count)) * 60 }
+    public static func minutes(_ count: Int) -> Duration {
+        .seconds(Int32(clamping: count)) * 60
+    }
 
     /// Returns a duration of `count` hours.
     @_disfavoredOverload
-    public static func hours(_ count: Int) -> Duration { .seconds(Int32(clamping: count)) * 3600 }
+    public static func hours(_ count: Int) -> Duration {
+        .seconds(Int32(clamping: count)) * 3600
+    }
 }

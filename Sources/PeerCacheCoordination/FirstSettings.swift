@@ -27,6 +27,7 @@ final class FirstSettings: Sendable {
         guard !first.hasWarned.exchange(true, ordering: .relaxed) else { return }
         logger.warning(
             "\(warning)",
-            metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "first \(first.settings); then \(settings)"])
+            metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "first \(first.settings); then \(settings)"]
+        )
     }
 }

@@ -12,7 +12,9 @@ final class NamedStates<State: Sendable>: Sendable {
 
     func state(named name: String, orAdd make: () -> State) -> State {
         states.withLock { states in
-            if let existing = states[name] { return existing }
+            if let existing = states[name] {
+                return existing
+            }
             let added = make()
             states[name] = added
             return added

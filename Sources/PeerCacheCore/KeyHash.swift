@@ -15,7 +15,9 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
             bytes.withUnsafeBytes { UnsafeMutableRawBufferPointer(start: start, count: bytes.count).copyMemory(from: $0) }
         }
 
-        deinit { start.deallocate() }
+        deinit {
+            start.deallocate()
+        }
     }
 
     package init?(_ bytes: [UInt8]) {
@@ -31,7 +33,9 @@ package struct HashSecret: Sendable, CustomStringConvertible, CustomReflectable 
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 
     /// Returns the key's XXH3-64 hash, computed with this secret. This takes linear time and does not allocate.
-    package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 { Self.hash(key, secretAt: memory.start) }
+    package func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
+        Self.hash(key, secretAt: memory.start)
+    }
 
     /// Like ``hash(_:)``, but takes the secret's ``address``.
     package static func hash(_ key: UnsafeRawBufferPointer, secretAt address: UnsafeRawPointer) -> UInt64 {

@@ -7,8 +7,13 @@ package struct Slot: Hashable, Comparable, Sendable {
     @inlinable package static var count: Int { 1 &<< bits }
 
     /// Creates the slot of a key, from the top 14 bits of its hash.
-    @inlinable package init(hash: UInt64) { index = Int(truncatingIfNeeded: hash >> (64 - UInt64(Self.bits))) }
-    @inlinable package init(containing bucket: BucketIndex) { index = bucket.slot }
+    @inlinable package init(hash: UInt64) {
+        index = Int(truncatingIfNeeded: hash >> (64 - UInt64(Self.bits)))
+    }
+
+    @inlinable package init(containing bucket: BucketIndex) {
+        index = bucket.slot
+    }
 
     @inlinable package init?(index: Int) {
         guard index >= 0, index < Self.count else { return nil }
@@ -17,7 +22,9 @@ package struct Slot: Hashable, Comparable, Sendable {
 
     package static let all: [Slot] = (0..<count).compactMap(Slot.init(index:))
 
-    @inlinable package static func < (left: Slot, right: Slot) -> Bool { left.index < right.index }
+    @inlinable package static func < (left: Slot, right: Slot) -> Bool {
+        left.index < right.index
+    }
 }
 
 /// One eighth of a slot, selected by the next three bits of the hash. The keys of a bucket share one eviction watermark.
@@ -28,7 +35,9 @@ package struct BucketIndex: Hashable, Sendable {
     @inlinable package static var perSlot: Int { 8 }
     @inlinable package static var count: Int { Slot.count * perSlot }
 
-    @inlinable package init(hash: UInt64) { index = Int(truncatingIfNeeded: hash >> 47) }
+    @inlinable package init(hash: UInt64) {
+        index = Int(truncatingIfNeeded: hash >> 47)
+    }
 
     @inlinable package init?(index: Int) {
         guard index >= 0, index < Self.count else { return nil }
@@ -37,5 +46,7 @@ package struct BucketIndex: Hashable, Sendable {
 
     @inlinable package var slot: Int { index / Self.perSlot }
 
-    package static func all(of slot: Slot) -> [BucketIndex] { (0..<perSlot).compactMap { BucketIndex(index: slot.index * perSlot + $0) } }
+    package static func all(of slot: Slot) -> [BucketIndex] {
+        (0..<perSlot).compactMap { BucketIndex(index: slot.index * perSlot + $0) }
+    }
 }

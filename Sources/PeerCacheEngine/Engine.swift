@@ -15,7 +15,8 @@ package final class Engine: Sendable {
     package let updater: PlacementUpdater
     package let callers: RemoteCallers
     /// The tasks that run single-key loaders and batch loaders. A cancelled loader counts against the task limit until it returns.
-    package let loaders: TaskOwner, batches: TaskOwner
+    package let loaders: TaskOwner
+    package let batches: TaskOwner
     package let hotKeys = HotKeys()
     private let nearRenewer: NearRenewer
     private let nearRenewals: NearRenewalServer
@@ -25,50 +26,96 @@ package final class Engine: Sendable {
 
     /// - Parameter memoryBytes: The peer's total memory budget, of which the near cache and the queues get fixed shares.
     package init(
-        cluster: Cluster, store: ByteStore, memoryBytes: Int, loadsMax: Int, isolationTimeout: Duration, replica: ReplicaConfiguration,
+        cluster: Cluster,
+        store: ByteStore,
+        memoryBytes: Int,
+        loadsMax: Int,
+        isolationTimeout: Duration,
+        replica: ReplicaConfiguration,
         gossip: GossipConfiguration
     ) {
-        (self.cluster, self.store, self.loadsMax) = (cluster, store, loadsMax)
-        (loaders, batches) = (TaskOwner(countMax: loadsMax), TaskOwner(countMax: loadsMax))
+        self.cluster = cluster
+        self.store = store
+        self.loadsMax = loadsMax
+        loaders = TaskOwner(countMax: loadsMax)
+        batches = TaskOwner(countMax: loadsMax)
         // An eighth of the memory is split between the near cache and the sharer directory, which records which peers near-cache each key.
         // The directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
-        let sharerBytes = memoryBytes / 64, nearBytes = memoryBytes / 8 - sharerBytes
+        let sharerBytes = memoryBytes / 64
+        let nearBytes = memoryBytes / 8 - sharerBytes
         let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
         coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
         let lease = LeaseKeeper(
-            cluster: cluster, duration: gossip.period * gossip.suspicionFactor, writeDuration: gossip.rejectionSpan,
-            isolationTimeout: isolationTimeout)
+            cluster: cluster,
+            duration: gossip.period * gossip.suspicionFactor,
+            writeDuration: gossip.rejectionSpan,
+            isolationTimeout: isolationTimeout
+        )
         replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
         nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, server: nearRenewals)
         pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
         let copies = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
-            cluster: cluster, lease: lease, replication: copies, pendingRemovals: pendingRemovals, bytesMax: memoryBytes / 64)
+            cluster: cluster,
+            lease: lease,
+            replication: copies,
+            pendingRemovals: pendingRemovals,
+            bytesMax: memoryBytes / 64
+        )
         writes = WriteTracking(replication: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
         links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
         dependencies = DependencyGraph(cluster: cluster, caches: caches)
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
         callers = RemoteCallers(cluster: cluster, caches: caches)
         updater = PlacementUpdater(
-            cluster: cluster, caches: caches, replicator: replicator, coherence: coherence, writes: writes,
-            pendingRemovals: pendingRemovals, lostSlots: lostSlots, plugins: plugins)
+            cluster: cluster,
+            caches: caches,
+            replicator: replicator,
+            coherence: coherence,
+            writes: writes,
+            pendingRemovals: pendingRemovals,
+            lostSlots: lostSlots,
+            plugins: plugins
+        )
     }
 
     package func makeCache(_ definition: CacheDefinition) -> UntypedCache {
         UntypedCache(
-            definition, cluster: cluster, store: store, coherence: coherence, nearRenewer: nearRenewer, replicator: replicator,
-            writes: writes, pendingRemovals: pendingRemovals, links: links, tagForwarder: tagForwarder, loaders: loaders,
-            loadsMax: loadsMax, hotKeys: hotKeys, lostSlots: lostSlots, dependencies: dependencies)
+            definition,
+            cluster: cluster,
+            store: store,
+            coherence: coherence,
+            nearRenewer: nearRenewer,
+            replicator: replicator,
+            writes: writes,
+            pendingRemovals: pendingRemovals,
+            links: links,
+            tagForwarder: tagForwarder,
+            loaders: loaders,
+            loadsMax: loadsMax,
+            hotKeys: hotKeys,
+            lostSlots: lostSlots,
+            dependencies: dependencies
+        )
     }
 
     package func makeRequestHandler() -> any PeerRequestHandler {
         let removals = RemovalServer(cluster: cluster, store: store, caches: caches, callers: callers, tagForwarder: tagForwarder)
         return MessageDecoder(
             RequestServer(
-                cluster: cluster, caches: caches, callers: callers, replicator: replicator, replication: writes.replication,
-                coherence: coherence, nearRenewals: nearRenewals, removals: removals, plugins: plugins))
+                cluster: cluster,
+                caches: caches,
+                callers: callers,
+                replicator: replicator,
+                replication: writes.replication,
+                coherence: coherence,
+                nearRenewals: nearRenewals,
+                removals: removals,
+                plugins: plugins
+            )
+        )
     }
 
     /// Does the periodic work. Call it every 100 ms.
@@ -93,12 +140,16 @@ package final class Engine: Sendable {
         nearRenewer.tick()
         pendingRemovals.tick()
         plugins.send(.tick)
-        for cache in caches.inUse { cache.tick() }
+        for cache in caches.inUse {
+            cache.tick()
+        }
     }
 
     /// Cancels all background tasks, and prevents new ones from starting.
     package func cancelTasks() {
-        for tasks in [loaders, batches, callers.batchTasks, cluster.tasks] { tasks.stop() }
+        for tasks in [loaders, batches, callers.batchTasks, cluster.tasks] {
+            tasks.stop()
+        }
         cluster.changes.notify()
     }
 
@@ -107,7 +158,9 @@ package final class Engine: Sendable {
         cluster.lifecycle.enter(.stopped)
         cancelTasks()
         plugins.send(.stopped)
-        for cache in caches.inUse { cache.stop() }
+        for cache in caches.inUse {
+            cache.stop()
+        }
     }
 }
 

@@ -10,16 +10,22 @@ package struct Outbox: Sendable {
 
         package var hashedKey: HashedKey { HashedKey(bytes: key.bytes, hash: hash) }
     }
+
     /// A cache that was cleared. All of its entries up to this stamp are invalid.
     package struct Clear: Sendable {
         package let cache: CacheIndex
         package var stamp: Stamp
     }
+
     /// The items that are sent together.
     package struct Batch: Sendable {
         package var clears: [Clear] = []
         package var changes: [Change] = []
-        package init(clears: [Clear] = [], changes: [Change] = []) { (self.clears, self.changes) = (clears, changes) }
+
+        package init(clears: [Clear] = [], changes: [Change] = []) {
+            self.clears = clears
+            self.changes = changes
+        }
 
         package var isEmpty: Bool { clears.isEmpty && changes.isEmpty }
 
@@ -29,10 +35,12 @@ package struct Outbox: Sendable {
 
         package func without(_ others: Batch?) -> Batch {
             guard let others, !others.isEmpty else { return self }
-            let keys = Set(others.changes.map(\.key)), caches = Set(others.clears.map(\.cache))  // Used only for lookups.
+            let keys = Set(others.changes.map(\.key))
+            let caches = Set(others.clears.map(\.cache))  // Used only for lookups.
             return Batch(clears: clears.filter { !caches.contains($0.cache) }, changes: changes.filter { !keys.contains($0.key) })
         }
     }
+
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
         var isInFlight = false
@@ -80,7 +88,9 @@ package struct Outbox: Sendable {
 
     /// - Parameter bytesMax: The memory limit for queued keys. If it is exceeded, the outbox drops the keys and queues a clear of their
     ///   caches instead.
-    package init(bytesMax: Int) { self.bytesMax = bytesMax }
+    package init(bytesMax: Int) {
+        self.bytesMax = bytesMax
+    }
 
     package var count: Int { changes.count + clears.count }
     package var isEmpty: Bool { changes.isEmpty && clears.isEmpty }
@@ -95,7 +105,9 @@ package struct Outbox: Sendable {
     package var buckets: BucketSet { clears.isEmpty ? BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) }) : .all }
 
     /// Returns whether a change to the key, or a clear of its cache, is pending.
-    package func covers(_ key: OwnedKey) -> Bool { clears[key.cache] != nil || changes[key] != nil }
+    package func covers(_ key: OwnedKey) -> Bool {
+        clears[key.cache] != nil || changes[key] != nil
+    }
 
     // MARK: Queuing
 
@@ -107,14 +119,18 @@ package struct Outbox: Sendable {
         highest = max(highest, stamp)
         if let pending = changes[key] {
             changes[key]?.value.stamp = max(pending.value.stamp, stamp)
-            if isInProgress { changes[key]?.writes += 1 }
+            if isInProgress {
+                changes[key]?.writes += 1
+            }
             return true
         }
         changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), writes: isInProgress ? 1 : 0)
         schedule(key)
         bytes += key.bytes.count + Self.overhead
         guard bytes > bytesMax else { return true }
-        for cache in Set(changes.keys.map(\.cache)) { clear(cache, upTo: highest) }
+        for cache in Set(changes.keys.map(\.cache)) {
+            clear(cache, upTo: highest)
+        }
         return false
     }
 
@@ -122,7 +138,9 @@ package struct Outbox: Sendable {
     package mutating func stored(_ key: OwnedKey) {
         guard let pending = changes[key], pending.writes > 0 else { return }
         changes[key]?.writes -= 1
-        if pending.writes == 1, !pending.isInFlight { schedule(key) }
+        if pending.writes == 1, !pending.isInFlight {
+            schedule(key)
+        }
     }
 
     /// Appends a pending key to the queue, unless it is already waiting there.
@@ -140,7 +158,9 @@ package struct Outbox: Sendable {
         } else {
             clears[cache] = Pending(value: Clear(cache: cache, stamp: stamp))
         }
-        if keepsChanges { return }
+        if keepsChanges {
+            return
+        }
         for (key, pending) in changes where key.cache == cache && pending.value.stamp <= stamp && !pending.isInFlight {
             bytes -= key.bytes.count + Self.overhead
             changes[key] = nil
@@ -152,7 +172,9 @@ package struct Outbox: Sendable {
 
     /// Registers a waiter to be called when the key's changes so far are acknowledged. Returns `false` if none is pending.
     package mutating func wait(for key: OwnedKey, _ waiter: @escaping Waiter) -> Bool {
-        guard changes[key] != nil else { return wait(for: key.cache, waiter) }
+        guard changes[key] != nil else {
+            return wait(for: key.cache, waiter)
+        }
         changes[key]?.waiters.append(waiter)
         return true
     }
@@ -225,7 +247,9 @@ package struct Outbox: Sendable {
     }
 
     package mutating func requeue(_ batch: Batch) {
-        for pendingClear in batch.clears { clears[pendingClear.cache]?.isInFlight = false }
+        for pendingClear in batch.clears {
+            clears[pendingClear.cache]?.isInFlight = false
+        }
         for change in batch.changes where changes[change.key] != nil {
             changes[change.key]?.isInFlight = false
             schedule(change.key)

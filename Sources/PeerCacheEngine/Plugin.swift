@@ -16,7 +16,10 @@ extension Plugin {
     package func run() async {}
     package func drain() async {}
     package func handle(_: PluginEvent) {}
-    package func handleRequest(_: IncomingMessage) -> Bool { false }
+
+    package func handleRequest(_: IncomingMessage) -> Bool {
+        false
+    }
 }
 
 /// An event that the engine sends to all plug-ins.
@@ -44,20 +47,30 @@ package final class Plugins: Sendable {
 
     package var all: [any Plugin] { plugins.withLock { $0 } }
 
-    package func add(_ plugin: (any Plugin)?) { if let plugin { plugins.withLock { $0.append(plugin) } } }
+    package func add(_ plugin: (any Plugin)?) {
+        if let plugin {
+            plugins.withLock { $0.append(plugin) }
+        }
+    }
 
     /// Returns the plug-in of this type, and adds it if there is none. A plug-in that is added to a running peer receives events and
     /// requests from then on, but its `start()` and `run()` are not called.
     package func first<Feature: Plugin>(orAdd make: () -> Feature) -> Feature {
         plugins.withLock { plugins in
-            for case let existing as Feature in plugins { return existing }
+            for case let existing as Feature in plugins {
+                return existing
+            }
             let added = make()
             plugins.append(added)
             return added
         }
     }
 
-    package func send(_ event: PluginEvent) { for plugin in all { plugin.handle(event) } }
+    package func send(_ event: PluginEvent) {
+        for plugin in all {
+            plugin.handle(event)
+        }
+    }
 }
 
 /// Observes the changes to a cache in order to propagate them to the tier or to other regions.
@@ -100,7 +113,13 @@ package enum ReadThrough: Sendable {
     /// The store was not asked, did not answer, or has a stale value.
     case unknown
 
-    var isMiss: Bool { if case .miss = self { true } else { false } }
+    var isMiss: Bool {
+        if case .miss = self {
+            true
+        } else {
+            false
+        }
+    }
 }
 
 /// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.

@@ -14,12 +14,14 @@ struct BodyCollector: ResponseBodyWriter {
             var trailers: HTTPFields?
             var isTooLong = false
         }
+
         fileprivate let state = Lock(State())
 
         var bytes: ByteBuffer { state.withLock { $0.bytes } }
         var trailers: HTTPFields? { state.withLock { $0.trailers } }
         var isTooLong: Bool { state.withLock { $0.isTooLong } }
     }
+
     let body = Body()
     let bytesMax: Int
 
@@ -28,13 +30,21 @@ struct BodyCollector: ResponseBodyWriter {
             state.isTooLong = state.isTooLong || buffer.readableBytes > bytesMax - state.bytes.readableBytes
             if !state.isTooLong {
                 // Most bodies consist of one buffer, so avoid copying it.
-                if state.bytes.readableBytes == 0 { state.bytes = buffer } else { state.bytes.writeImmutableBuffer(buffer) }
+                if state.bytes.readableBytes == 0 {
+                    state.bytes = buffer
+                } else {
+                    state.bytes.writeImmutableBuffer(buffer)
+                }
             }
             return state.isTooLong
         }
-        if isTooLong { throw TooLong() }
+        if isTooLong {
+            throw TooLong()
+        }
     }
 
-    consuming func finish(_ trailingHeaders: HTTPFields?) async throws { body.state.withLock { $0.trailers = trailingHeaders } }
+    consuming func finish(_ trailingHeaders: HTTPFields?) async throws {
+        body.state.withLock { $0.trailers = trailingHeaders }
+    }
 }
 #endif

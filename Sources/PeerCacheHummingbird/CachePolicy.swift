@@ -15,6 +15,7 @@ struct CachePolicy: Sendable, Hashable {
         /// All requests. This applies if the response is `public`.
         case everyone
     }
+
     var audience: Audience
     /// How long the response is fresh after it was generated.
     var freshMilliseconds: UInt64
@@ -28,12 +29,16 @@ extension CachePolicy {
     /// Derives the policy from a response, or throws the reason why the response cannot be shared.
     /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
     init(_ response: Response, to requestDirectives: RequestDirectives, _ options: CacheOptions) throws(BypassReason) {
-        let fields = response.headers, directives = CacheDirectives(fields)
+        let fields = response.headers
+        let directives = CacheDirectives(fields)
         let needsExplicitLifetime: Bool
         switch response.status.code {
-        case 200, 203, 204, 300, 301, 308, 404, 410: needsExplicitLifetime = false
-        case 302, 303, 307: needsExplicitLifetime = true
-        default: throw .status
+        case 200, 203, 204, 300, 301, 308, 404, 410:
+            needsExplicitLifetime = false
+        case 302, 303, 307:
+            needsExplicitLifetime = true
+        default:
+            throw .status
         }
         guard !directives.noStore, !directives.noCache, !directives.isPrivate else { throw .cacheControl }
         guard !fields.contains(.setCookie) else { throw .setCookie }
@@ -65,9 +70,12 @@ extension CachePolicy {
 extension CachePolicy.Audience {
     func includes(_ directives: RequestDirectives) -> Bool {
         switch self {
-        case .anonymous: !directives.hasAuthorization && !directives.hasCookie
-        case .withoutAuthorization: !directives.hasAuthorization
-        case .everyone: true
+        case .anonymous:
+            !directives.hasAuthorization && !directives.hasCookie
+        case .withoutAuthorization:
+            !directives.hasAuthorization
+        case .everyone:
+            true
         }
     }
 }

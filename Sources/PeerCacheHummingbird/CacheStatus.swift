@@ -13,17 +13,23 @@ extension Response {
     func forwarded(_ directives: RequestDirectives, _ reason: MissReason?) -> Response {
         let forward =
             switch reason {
-            case _ where directives.requiresRefresh: "request"
-            case .neverHeld?: "uri-miss"
-            case .expired?: "stale"
-            case .evicted?, .removed?, .removedByTag?, .undecodable?, .ownerLost?, nil: "miss"
+            case _ where directives.requiresRefresh:
+                "request"
+            case .neverHeld?:
+                "uri-miss"
+            case .expired?:
+                "stale"
+            case .evicted?, .removed?, .removedByTag?, .undecodable?, .ownerLost?, nil:
+                "miss"
             }
         let detail = directives.requiresRefresh ? "" : reason.map { "; detail=\($0.rawValue)" } ?? ""
         return addingCacheStatus("fwd=\(forward)\(detail)")
     }
 
     /// Returns the response with a `Cache-Status` header that says why the cache was bypassed.
-    func bypassed(_ reason: BypassReason) -> Response { addingCacheStatus("fwd=bypass; detail=\(reason.rawValue)") }
+    func bypassed(_ reason: BypassReason) -> Response {
+        addingCacheStatus("fwd=bypass; detail=\(reason.rawValue)")
+    }
 
     private func addingCacheStatus(_ text: String) -> Response {
         var response = self

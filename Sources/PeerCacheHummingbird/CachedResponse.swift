@@ -27,7 +27,9 @@ struct Variants: Sendable {
         for name in headerNames {
             key += "\n"
             // Distinguish an empty header from a missing one.
-            if let value = request.headers[name] { key += "=\(value)" }
+            if let value = request.headers[name] {
+                key += "=\(value)"
+            }
         }
         return key.utf8.count <= ResponseCache.keyBytesMax ? key : nil
     }
@@ -43,14 +45,19 @@ extension ValueCodec<CachedResponse> {
         encode: { cached in
             var bytes = ByteBuffer()
             switch cached {
-            case .uncacheable: bytes.writeInteger(0 as UInt8)
+            case .uncacheable:
+                bytes.writeInteger(0 as UInt8)
             // Older peers read only the first byte, so they decode `.tooLarge` as `.uncacheable`.
-            case .tooLarge: bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
+            case .tooLarge:
+                bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
             case .varies(let variants):
                 bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.headerNames.count))
-                for name in variants.headerNames { try bytes.write(short: name.rawName) }
+                for name in variants.headerNames {
+                    try bytes.write(short: name.rawName)
+                }
             case .page(let page):
-                let policy = page.policy, staleIfError = policy.staleIfErrorMilliseconds
+                let policy = page.policy
+                let staleIfError = policy.staleIfErrorMilliseconds
                 var fields = page.response.headers
                 // Store the scheme in a `Connection` header. This is safe because all PeerCache versions drop that header when decoding.
                 fields[.connection] = page.scheme
@@ -73,18 +80,24 @@ extension ValueCodec<CachedResponse> {
         decode: { bytes in
             var bytes = bytes
             switch bytes.readInteger(as: UInt8.self) {
-            case 0: return bytes.readableBytes == 0 ? .uncacheable : .tooLarge
+            case 0:
+                return bytes.readableBytes == 0 ? .uncacheable : .tooLarge
             case 1:
                 guard let (id, count) = bytes.readMultipleIntegers(as: (UInt64, UInt16).self) else { throw MalformedResponseError() }
                 return .varies(Variants(id: id, headerNames: try (0..<count).map { _ in try bytes.readFieldName() }))
-            case 2: return .page(try bytes.readPage())
-            default: throw MalformedResponseError()
+            case 2:
+                return .page(try bytes.readPage())
+            default:
+                throw MalformedResponseError()
             }
-        })
+        }
+    )
 }
 
 extension ByteBuffer {
-    fileprivate mutating func write(short text: String) throws { try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) } }
+    fileprivate mutating func write(short text: String) throws {
+        try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) }
+    }
 
     fileprivate mutating func readShortString() throws -> String {
         guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }
@@ -103,7 +116,11 @@ extension ByteBuffer {
             max(fresh, stale, ifError) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
         else { throw MalformedResponseError() }
         let policy = CachePolicy(
-            audience: audience, freshMilliseconds: fresh, staleWhileRevalidateMilliseconds: stale, staleIfErrorMilliseconds: ifError)
+            audience: audience,
+            freshMilliseconds: fresh,
+            staleWhileRevalidateMilliseconds: stale,
+            staleIfErrorMilliseconds: ifError
+        )
         let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShortString())
         guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
         var fields = HTTPFields()

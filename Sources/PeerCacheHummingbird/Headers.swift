@@ -18,15 +18,22 @@ struct CacheDirectives: Sendable, Hashable {
     /// Parses `Cache-Control`. Unknown directives are ignored. So are quoted field lists: `private="a, b"` is treated as `private`.
     init(_ fields: HTTPFields) {
         for field in fields where field.name == .cacheControl {
-            var isQuoted = false, isEscaped = false
+            var isQuoted = false
+            var isEscaped = false
             let parts = field.value.utf8.split { byte in
-                if byte == UInt8(ascii: "\""), !isEscaped { isQuoted.toggle() }
+                if byte == UInt8(ascii: "\""), !isEscaped {
+                    isQuoted.toggle()
+                }
                 isEscaped = isQuoted && !isEscaped && byte == UInt8(ascii: "\\")
                 return byte == UInt8(ascii: ",") && !isQuoted
             }
-            for part in parts { add(part) }
+            for part in parts {
+                add(part)
+            }
             // An unterminated string may have swallowed a directive such as `private`, so caching is not safe.
-            if isQuoted { noStore = true }
+            if isQuoted {
+                noStore = true
+            }
         }
     }
 
@@ -35,16 +42,27 @@ struct CacheDirectives: Sendable, Hashable {
         guard let first = parts.first else { return }
         let value = parts.count > 1 ? parts[1] : nil
         switch Substring(first).trimmed.lowercased() {
-        case "no-store": noStore = true
-        case "no-cache": noCache = true
-        case "private": isPrivate = true
-        case "public": isPublic = true
-        case "must-revalidate", "proxy-revalidate": mustRevalidate = true
-        case "max-age": maxAge = Self.shorter(maxAge, value)
-        case "s-maxage": (sharedMaxAge, mustRevalidate) = (Self.shorter(sharedMaxAge, value), true)
-        case "stale-while-revalidate": staleWhileRevalidate = Self.shorter(staleWhileRevalidate, value)
-        case "stale-if-error": staleIfError = Self.shorter(staleIfError, value)
-        default: break
+        case "no-store":
+            noStore = true
+        case "no-cache":
+            noCache = true
+        case "private":
+            isPrivate = true
+        case "public":
+            isPublic = true
+        case "must-revalidate", "proxy-revalidate":
+            mustRevalidate = true
+        case "max-age":
+            maxAge = Self.shorter(maxAge, value)
+        case "s-maxage":
+            sharedMaxAge = Self.shorter(sharedMaxAge, value)
+            mustRevalidate = true
+        case "stale-while-revalidate":
+            staleWhileRevalidate = Self.shorter(staleWhileRevalidate, value)
+        case "stale-if-error":
+            staleIfError = Self.shorter(staleIfError, value)
+        default:
+            break
         }
     }
 
@@ -77,7 +95,8 @@ extension HTTPFields {
 
     /// The tags in `Cache-Tag`, without duplicates.
     var cacheTags: [String] {
-        var tags: [String] = [], seen: Set<String> = []
+        var tags: [String] = []
+        var seen: Set<String> = []
         for list in self[values: .cacheTag] {
             for tag in list.split(whereSeparator: { ", \t".contains($0) }).map(String.init) where seen.insert(tag).inserted {
                 tags.append(tag)
@@ -104,6 +123,8 @@ struct HTTPDate: Sendable, Comparable {
 
     private static let months: [Substring] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
 
-    static func < (one: Self, other: Self) -> Bool { one.digits < other.digits }
+    static func < (one: Self, other: Self) -> Bool {
+        one.digits < other.digits
+    }
 }
 #endif

@@ -12,7 +12,8 @@ final class MissingLifetimeWarning: Sendable {
         guard !isLogged.exchange(true, ordering: .relaxed) else { return }
         logger.warning(
             "Response is not cached because it has no lifetime; give the ResponseCache a `ttl`, or set `max-age` in Cache-Control",
-            metadata: [LogKey.cache.rawValue: "\(name)"])
+            metadata: [LogKey.cache.rawValue: "\(name)"]
+        )
     }
 }
 #endif

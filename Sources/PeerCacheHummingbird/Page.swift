@@ -27,8 +27,10 @@ final class Page: Sendable {
         // Remove the hop-by-hop headers (RFC 9111, section 3.1) and the headers that are added when the page is sent.
         fields.removeAll { field in
             switch field.name {
-            case .connection, .transferEncoding, .trailer, .upgrade, .te, .date, .age: true
-            default: field.name.canonicalName == "keep-alive"
+            case .connection, .transferEncoding, .trailer, .upgrade, .te, .date, .age:
+                true
+            default:
+                field.name.canonicalName == "keep-alive"
             }
         }
         if !fields.contains(.eTag), status == .ok {
@@ -70,12 +72,18 @@ final class Page: Sendable {
     }
 
     /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, this is true unless the page is a redirect.
-    func matchesScheme(of directives: RequestDirectives) -> Bool { scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection) }
+    func matchesScheme(of directives: RequestDirectives) -> Bool {
+        scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection)
+    }
 
-    private func age(_ now: UInt64) -> UInt64 { now > generatedAt ? now - generatedAt : 0 }
+    private func age(_ now: UInt64) -> UInt64 {
+        now > generatedAt ? now - generatedAt : 0
+    }
 
     /// Whether the page is fresh or within its stale-while-revalidate window.
-    func isUsable(_ now: UInt64) -> Bool { age(now) <= policy.freshMilliseconds + policy.staleWhileRevalidateMilliseconds }
+    func isUsable(_ now: UInt64) -> Bool {
+        age(now) <= policy.freshMilliseconds + policy.staleWhileRevalidateMilliseconds
+    }
 
     /// Returns a copy of the page to serve instead of an error, or nil if its stale-if-error window has passed.
     func staleIfError(_ now: UInt64) -> Page? {

@@ -37,7 +37,10 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// If a key starts with `sessionKeyPrefix` and its value cannot be decoded, a read returns nil. The session middleware would answer
     /// `PersistError.invalidConversion` by removing the session, although other instances of a deploy can still decode it.
     public init(
-        _ peer: CachePeer, name: String = "persist", options: CacheOptions = .init(copies: 3, ackedBy: 2), sessionKeyPrefix: String
+        _ peer: CachePeer,
+        name: String = "persist",
+        options: CacheOptions = .init(copies: 3, ackedBy: 2),
+        sessionKeyPrefix: String
     ) {
         self.store = SessionStore(peer, name: name, options: options)
         self.sessionKeyPrefix = sessionKeyPrefix
@@ -56,7 +59,9 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// with `expires: nil` are therefore ignored. They are ignored until the value would have expired, but for at most ten minutes.
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        guard let expires else { return try await store.writeBack(key, value) }
+        guard let expires else {
+            return try await store.writeBack(key, value)
+        }
         try await store.set(key, value, ttl: expires)
     }
 
@@ -69,7 +74,8 @@ public struct PeerCachePersistDriver: PersistDriver {
 
     /// Like ``get(key:as:)``, but also returns the remaining time to live. The time to live is nil if the value does not expire.
     public func getWithTTL<Object: Codable & Sendable>(
-        key: String, as type: Object.Type
+        key: String,
+        as type: Object.Type
     ) async throws -> (object: Object, ttl: Duration?)? {
         guard let entry = try await store.entry(key) else { return nil }
         do {
@@ -81,6 +87,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     }
 
     /// Removes a key if it is present.
-    public func remove(key: String) async throws { try await store.remove(key) }
+    public func remove(key: String) async throws {
+        try await store.remove(key)
+    }
 }
 #endif

@@ -31,9 +31,13 @@ public struct RateLimitMiddleware<Context: RequestContext>: RouterMiddleware {
     /// Passes the request to `next` if the limit allows it. Rethrows any error from `next` or from the key closure.
     @concurrent
     public func handle(
-        _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
+        _ request: Request,
+        context: Context,
+        next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
-        guard let seconds = try await take(request, context)?.retryAfterSeconds else { return try await next(request, context) }
+        guard let seconds = try await take(request, context)?.retryAfterSeconds else {
+            return try await next(request, context)
+        }
         return Response(status: .tooManyRequests, headers: [.retryAfter: "\(seconds)"])
     }
 }

@@ -19,30 +19,42 @@ struct RequestDirectives {
     init?(_ request: Request) {
         scheme = request.head.scheme ?? ""
         switch request.method {
-        case .get: break
-        case .head: isHead = true
-        default: return nil
+        case .get:
+            break
+        case .head:
+            isHead = true
+        default:
+            return nil
         }
         for field in request.headers {
             let name = field.name.canonicalName
             // Compare lengths first, which rules out most names cheaply.
             switch name.utf8.count {
-            case 5 where name == "range", 8 where name == "if-match", 19 where name == "if-unmodified-since": return nil
-            case 6 where name == "cookie": hasCookie = true
+            case 5 where name == "range", 8 where name == "if-match", 19 where name == "if-unmodified-since":
+                return nil
+            case 6 where name == "cookie":
+                hasCookie = true
             case 9 where name == "forwarded":
                 for pair in field.value.lowercased().split(whereSeparator: { $0 == ";" || $0 == "," }).map(\.trimmed)
                 where pair.hasPrefix("proto=") {
                     scheme += " f=\(pair.dropFirst("proto=".count))"
                 }
-            case 17 where name == "x-forwarded-proto": scheme += " x=" + field.value
-            case 13 where name == "authorization": hasAuthorization = true
+            case 17 where name == "x-forwarded-proto":
+                scheme += " x=" + field.value
+            case 13 where name == "authorization":
+                hasAuthorization = true
             case 13 where name == "cache-control":
                 let directives = CacheDirectives(request.headers)
-                if directives.noStore { return nil }
+                if directives.noStore {
+                    return nil
+                }
                 requiresRefresh = directives.noCache || directives.maxAge == 0
-            case 13 where name == "if-none-match", 17 where name == "if-modified-since": isConditional = true
-            case 14 where name == "content-length" && field.value != "0", 17 where name == "transfer-encoding": return nil
-            default: break
+            case 13 where name == "if-none-match", 17 where name == "if-modified-since":
+                isConditional = true
+            case 14 where name == "content-length" && field.value != "0", 17 where name == "transfer-encoding":
+                return nil
+            default:
+                break
             }
         }
     }
@@ -64,7 +76,9 @@ extension String {
     fileprivate var entityTags: [Substring] {
         var isQuoted = false
         return split { character in
-            if character == "\"" { isQuoted.toggle() }
+            if character == "\"" {
+                isQuoted.toggle()
+            }
             return character == "," && !isQuoted
         }.map(\.trimmed)
     }

@@ -21,11 +21,18 @@ extension ResponseCache {
     /// Serves a request from the cache, or from the handler on a miss.
     /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
     func respond(
-        _ request: Request, _ directives: RequestDirectives, _ urlKey: String, by handler: (Request) async throws -> Response
+        _ request: Request,
+        _ directives: RequestDirectives,
+        _ urlKey: String,
+        by handler: (Request) async throws -> Response
     ) async throws -> Response {
-        var key = urlKey, variants: Variants?, startedAt: UInt64?, removed: Page?
+        var key = urlKey
+        var variants: Variants?
+        var startedAt: UInt64?
+        var removed: Page?
         for _ in 0..<Self.lookupsMax {
-            var load: Load?, cached: CachedResponse?
+            var load: Load?
+            var cached: CachedResponse?
             do {
                 if directives.isHead {
                     cached = try await pages.get(key)
@@ -38,18 +45,24 @@ extension ResponseCache {
                     }
                 }
             } catch {
-                if let result = load?.respond { return try result.get() }
+                if let result = load?.respond {
+                    return try result.get()
+                }
                 try Task.checkCancellation()
                 if removed == nil, let old = load?.removedPage {
                     removed = old
                     continue
                 }
                 // Mark the URL as uncacheable, so that later requests do not also wait for the slow handler.
-                if (error as? PeerCacheError)?.code == .loadTimedOut { try? await pages.set(key, .uncacheable, ttl: Self.markerTTL) }
+                if (error as? PeerCacheError)?.code == .loadTimedOut {
+                    try? await pages.set(key, .uncacheable, ttl: Self.markerTTL)
+                }
                 // The cache is unavailable, so fall back to the handler.
                 break
             }
-            if let result = load?.respond { return try result.get().forwarded(directives, pages.lastMiss(key)) }
+            if let result = load?.respond {
+                return try result.get().forwarded(directives, pages.lastMiss(key))
+            }
             switch cached {
             case .page(let page) where !page.matchesScheme(of: directives):
                 // The cached page was generated for another scheme. From now on, store one variant per scheme. Variants are used instead of
@@ -57,11 +70,16 @@ extension ResponseCache {
                 let byScheme = Variants(headerNames: [])
                 guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
                     (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
-                else { return try await handler(request) }
-                (key, variants) = (variant, byScheme)
+                else {
+                    return try await handler(request)
+                }
+                key = variant
+                variants = byScheme
             case .page(let page):
                 let now = now
-                guard page.policy.audience.includes(directives) else { return try await handler(request) }
+                guard page.policy.audience.includes(directives) else {
+                    return try await handler(request)
+                }
                 if directives.requiresRefresh, page.generatedAt < startedAt ?? now {
                     startedAt = startedAt ?? now
                     await pages.invalidate(key)
@@ -72,11 +90,17 @@ extension ResponseCache {
                     try await ClusterClock.sleep(for: .milliseconds(5))
                 }
             case .varies(let found):
-                guard let variant = found.key(urlKey, request, directives) else { return try await handler(request) }
-                (key, variants) = (variant, found)
-            case .uncacheable: return try await bypass(request, directives, key, by: handler)
-            case .tooLarge: return try await bypass(request, directives, key, assumesTooLarge: true, by: handler)
-            case nil: return try await handler(request)
+                guard let variant = found.key(urlKey, request, directives) else {
+                    return try await handler(request)
+                }
+                key = variant
+                variants = found
+            case .uncacheable:
+                return try await bypass(request, directives, key, by: handler)
+            case .tooLarge:
+                return try await bypass(request, directives, key, assumesTooLarge: true, by: handler)
+            case nil:
+                return try await handler(request)
             }
         }
         return try await handler(request)
@@ -85,7 +109,10 @@ extension ResponseCache {
     /// Calls the handler directly. If the response is cacheable, clears the URL's uncacheable marker so that the next response is cached.
     /// - Parameter assumesTooLarge: Whether to assume that a body of unknown length is too large.
     private func bypass(
-        _ request: Request, _ directives: RequestDirectives, _ key: String, assumesTooLarge: Bool = false,
+        _ request: Request,
+        _ directives: RequestDirectives,
+        _ key: String,
+        assumesTooLarge: Bool = false,
         by handler: (Request) async throws -> Response
     ) async throws -> Response {
         let response = try await handler(request)
@@ -93,7 +120,9 @@ extension ResponseCache {
             return response.bypassed(reason)
         }
         let length = response.body.contentLength ?? (assumesTooLarge ? .max : 0)
-        guard length <= bodyBytesMax else { return response.bypassed(.tooLarge) }
+        guard length <= bodyBytesMax else {
+            return response.bypassed(.tooLarge)
+        }
         if !directives.isHead {
             await removeMarker(key)
         }
@@ -103,7 +132,9 @@ extension ResponseCache {
     /// Removes a URL's uncacheable marker. If that fails, the next request for the URL tries again.
     private func removeMarker(_ key: String) async {
         // Another request may have replaced the marker with a page in the meantime.
-        if case .page? = try? await pages.get(key) { return }
+        if case .page? = try? await pages.get(key) {
+            return
+        }
         try? await pages.remove(key)
     }
 
@@ -121,10 +152,14 @@ extension ResponseCache {
         var respond: Result<Response, any Error>?
 
         mutating func run(
-            _ request: Request, replacing old: CachedResponse?, by handler: (Request) async throws -> Response
+            _ request: Request,
+            replacing old: CachedResponse?,
+            by handler: (Request) async throws -> Response
         ) async throws -> Loaded<CachedResponse> {
             var stalePage: Page?
-            if case .page(let page)? = old, page.matchesScheme(of: directives) { stalePage = page }
+            if case .page(let page)? = old, page.matchesScheme(of: directives) {
+                stalePage = page
+            }
             if let stalePage, !stalePage.isUsable(cache.now) {
                 try await cache.pages.remove(key(request))
                 removedPage = stalePage
@@ -135,19 +170,27 @@ extension ResponseCache {
             stalePage = stalePage ?? removedPage
             do {
                 let response = try await handler(request.unconditional)
-                if response.status.code >= 500, let stale = serveStale(for: stalePage, request) { return stale }
+                if response.status.code >= 500, let stale = serveStale(for: stalePage, request) {
+                    return stale
+                }
                 return try await store(response, startedAt, request, by: handler)
             } catch {
                 let isClientError = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
-                if !isClientError, !(error is CancellationError), let stale = serveStale(for: stalePage, request) { return stale }
+                if !isClientError, !(error is CancellationError), let stale = serveStale(for: stalePage, request) {
+                    return stale
+                }
                 respond = .failure(error)
                 // If this request was cancelled, rethrow so that a waiting request takes over the load.
-                if error is CancellationError { throw error }
+                if error is CancellationError {
+                    throw error
+                }
                 return uncacheableMarker()
             }
         }
 
-        private func key(_ request: Request) -> String { variants?.key(urlKey, request, directives) ?? urlKey }
+        private func key(_ request: Request) -> String {
+            variants?.key(urlKey, request, directives) ?? urlKey
+        }
 
         /// Returns a marker that sends waiting requests straight to the handler. If `isStored` is true, later requests go there too.
         private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
@@ -166,13 +209,17 @@ extension ResponseCache {
         }
 
         private mutating func store(
-            _ response: Response, _ startedAt: UInt64, _ request: Request, by handler: (Request) async throws -> Response
+            _ response: Response,
+            _ startedAt: UInt64,
+            _ request: Request,
+            by handler: (Request) async throws -> Response
         ) async throws -> Loaded<CachedResponse> {
             respond = .success(response)
             guard case .success(var policy) = cache.policy(for: response, to: directives) else { return uncacheableMarker() }
             let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
             guard age < policy.freshMilliseconds else { return uncacheableMarker() }
-            let remaining = Duration.milliseconds(policy.freshMilliseconds - age), jitter = Jitter(cache.options.ttlJitter)
+            let remaining = Duration.milliseconds(policy.freshMilliseconds - age)
+            let jitter = Jitter(cache.options.ttlJitter)
             let shortened = jitter.shorten(remaining, hash: publicHash(urlKey), clock: startedAt)
             policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
             if let extended = extendedVariants(response) {
@@ -186,8 +233,11 @@ extension ResponseCache {
                 return uncacheableMarker(isStored: false)
             }
             guard response.body.contentLength ?? 0 <= cache.bodyBytesMax else { return uncacheableMarker() }
-            let collector = BodyCollector(bytesMax: cache.bodyBytesMax), collected = collector.body
-            do { try await response.body.write(collector) } catch {
+            let collector = BodyCollector(bytesMax: cache.bodyBytesMax)
+            let collected = collector.body
+            do {
+                try await response.body.write(collector)
+            } catch {
                 guard collected.isTooLong else { throw error }
             }
             if collected.isTooLong {
@@ -198,16 +248,24 @@ extension ResponseCache {
                 let bytes = collected.bytes
                 respond = .success(
                     Response(
-                        status: response.status, headers: response.headers,
+                        status: response.status,
+                        headers: response.headers,
                         body: ResponseBody { writer in
                             try await writer.write(bytes)
                             try await writer.finish(trailers)
-                        }))
+                        }
+                    )
+                )
                 return uncacheableMarker()
             }
             let page = Page(
-                status: response.status, fields: response.headers, body: collected.bytes, policy: policy,
-                generatedAt: startedAt > age ? startedAt - age : 0, scheme: directives.scheme)
+                status: response.status,
+                fields: response.headers,
+                body: collected.bytes,
+                policy: policy,
+                generatedAt: startedAt > age ? startedAt - age : 0,
+                scheme: directives.scheme
+            )
             respond = .success(page.makeResponse(to: request, directives, now: nil))
             return Loaded(.page(page), ttl: .milliseconds(policy.freshMilliseconds - age), tags: response.headers.cacheTags)
         }
@@ -216,7 +274,9 @@ extension ResponseCache {
         private func extendedVariants(_ response: Response) -> Variants? {
             let known = variants?.headerNames ?? []
             var names = known
-            for name in response.headers.vary where !names.contains(name) { names.append(name) }
+            for name in response.headers.vary where !names.contains(name) {
+                names.append(name)
+            }
             return names.count > known.count ? Variants(headerNames: names) : nil
         }
     }

@@ -36,7 +36,10 @@ public struct ResponseCache: Sendable {
     ///   - options: The cache's options.
     ///   - dependsOn: The caches that the handlers read. A page is invalidated when a key that its handler has read changes.
     public init(
-        _ peer: CachePeer, name: String = "pages", bodyBytesMax: Int = 1 << 20, options: CacheOptions = .init(),
+        _ peer: CachePeer,
+        name: String = "pages",
+        bodyBytesMax: Int = 1 << 20,
+        options: CacheOptions = .init(),
         dependsOn: [any NamedCache] = []
     ) {
         self.peer = peer
@@ -46,7 +49,9 @@ public struct ResponseCache: Sendable {
         // Disable the cache's default time to live, because each page is stored with its own.
         options.ttl = nil
         options.dependsOn += dependsOn
-        if options.staleFor > .zero, options.softTimeout == nil { options.softTimeout = .zero }
+        if options.staleFor > .zero, options.softTimeout == nil {
+            options.softTimeout = .zero
+        }
         options.memoryMax = options.memoryMax ?? .bytes(max(1 << 20, peer.snapshot().storeBytesMax / 2))
         pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
         pages.markInternal()
@@ -58,26 +63,40 @@ public struct ResponseCache: Sendable {
     ///   - host: The value of the clients' `Host` header, including any port. It is case-insensitive.
     /// - Throws: The errors of `Cache.remove(_:)`.
     public func remove(_ path: String, host: String) async throws {
-        if let key = Self.key(host, path) { try await pages.remove(key) }
+        if let key = Self.key(host, path) {
+            try await pages.remove(key)
+        }
     }
 
     /// Removes the page for a URL after its data has changed. Unlike ``remove(_:host:)``, it retries on failure instead of throwing.
-    public func invalidate(_ path: String, host: String) async { if let key = Self.key(host, path) { await pages.invalidate(key) } }
+    public func invalidate(_ path: String, host: String) async {
+        if let key = Self.key(host, path) {
+            await pages.invalidate(key)
+        }
+    }
 
     /// Invalidates the pages that have this tag in their `Cache-Tag` header. Failures are retried, as in ``invalidate(_:host:)``.
-    public func invalidate(tagged tag: String) async { await pages.invalidate(tagged: tag) }
+    public func invalidate(tagged tag: String) async {
+        await pages.invalidate(tagged: tag)
+    }
 
     /// Invalidates the pages that have any of the tags, like ``invalidate(tagged:)``. The whole call takes at most one request timeout.
-    public func invalidate(taggedAnyOf tags: some Sequence<String>) async { await pages.invalidate(taggedAnyOf: tags) }
+    public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
+        await pages.invalidate(taggedAnyOf: tags)
+    }
 
     /// Removes the pages that have this tag in their `Cache-Tag` header, on all instances. After this returns, a page with this tag is
     /// served only if it was generated after the call began.
     /// - Throws: The errors of `Cache.removeAll(tagged:)`.
-    public func removeAll(tagged tag: String) async throws { try await pages.removeAll(tagged: tag) }
+    public func removeAll(tagged tag: String) async throws {
+        try await pages.removeAll(tagged: tag)
+    }
 
     /// Removes all pages on all instances.
     /// - Throws: The errors of `Cache.removeAll()`.
-    public func removeAll() async throws { try await pages.removeAll() }
+    public func removeAll() async throws {
+        try await pages.removeAll()
+    }
 
     /// The maximum key length. Longer URLs are not cached.
     static let keyBytesMax = 1024
@@ -110,7 +129,9 @@ public struct ResponseCache: Sendable {
     /// the cache for these URLs. Otherwise, it would deadlock waiting for the outer middleware's load.
     @TaskLocal private static var urlsInProgress: [String: [String]] = [:]
 
-    func isInProgress(_ urlKey: String) -> Bool { Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false }
+    func isInProgress(_ urlKey: String) -> Bool {
+        Self.urlsInProgress[pages.name]?.contains(urlKey) ?? false
+    }
 
     /// Calls the handler while the URL is marked as in progress for this task.
     func withURLInProgress(_ urlKey: String, _ handler: () async throws -> Response) async throws -> Response {
@@ -136,9 +157,13 @@ extension ResponseCache {
 
     /// Returns the key for an absolute URI or path. Returns nil if `location` is a relative path or refers to another host.
     private static func key(of location: String, on host: String) -> String? {
-        let location = location.prefix { $0 != "#" }, isPath = location.hasPrefix("/") && !location.hasPrefix("//")
-        guard !isPath, let slashes = location.firstRange(of: "//") else { return key(host, String(location)) }
-        let rest = location[slashes.upperBound...], path = String(rest.drop { $0 != "/" })
+        let location = location.prefix { $0 != "#" }
+        let isPath = location.hasPrefix("/") && !location.hasPrefix("//")
+        guard !isPath, let slashes = location.firstRange(of: "//") else {
+            return key(host, String(location))
+        }
+        let rest = location[slashes.upperBound...]
+        let path = String(rest.drop { $0 != "/" })
         let found = key(String(rest.prefix { $0 != "/" }), path)
         return found == key(host, path) ? found : nil
     }

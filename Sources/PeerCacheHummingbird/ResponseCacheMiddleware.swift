@@ -10,12 +10,16 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
     private let cache: ResponseCache
 
     /// Creates middleware that uses `cache`. Several routers and groups can share one cache.
-    public init(_ cache: ResponseCache) { self.cache = cache }
+    public init(_ cache: ResponseCache) {
+        self.cache = cache
+    }
 
     /// Serves the request from the cache, or passes it to `next`. Rethrows any error from `next`.
     @concurrent
     public func handle(
-        _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
+        _ request: Request,
+        context: Context,
+        next: @concurrent (Request, Context) async throws -> Response
     ) async throws -> Response {
         let urlKey = ResponseCache.key(request.head.authority ?? "", request.head.path ?? "")
         guard let directives = RequestDirectives(request), let urlKey, !cache.isInProgress(urlKey) else {

@@ -7,6 +7,7 @@ struct BroadcastQueue: Sendable {
         var update: MemberUpdate
         var sendCount = 0
     }
+
     private struct Rank: Comparable, Sendable {
         var sendCount: Int
         var priority: Int
@@ -16,6 +17,7 @@ struct BroadcastQueue: Sendable {
             (left.sendCount, left.priority, left.id) < (right.sendCount, right.priority, right.id)
         }
     }
+
     private var items = SortedMap<PeerID, Item>()
     private var order = SortedMap<Rank, Bool>()
 
@@ -27,7 +29,9 @@ struct BroadcastQueue: Sendable {
         var item = Item(update: update)
         if let old = items[update.id] {
             order[Self.rank(old)] = nil
-            if old.update.record != nil, item.update.record == nil { item.update.record = record }
+            if old.update.record != nil, item.update.record == nil {
+                item.update.record = record
+            }
         }
         items[update.id] = item
         order[Self.rank(item)] = true
@@ -43,21 +47,30 @@ struct BroadcastQueue: Sendable {
     /// send count grows by `receivers`, and the update is dequeued when the count reaches `sendsMax`. O(returned updates · queue length).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
         guard !items.isEmpty else { return [] }
-        var chosen: [Rank] = [], updates: [MemberUpdate] = [], remainingBytes = bytes, skipped = 0
+        var chosen: [Rank] = []
+        var updates: [MemberUpdate] = []
+        var remainingBytes = bytes
+        var skipped = 0
         for rank in order.keys {
             guard let update = items[rank.id]?.update else { continue }
             let size = update.encodedBytesBound
             if size > remainingBytes, !updates.isEmpty {
                 skipped += 1
-                if skipped > 8 { break }
+                if skipped > 8 {
+                    break
+                }
                 continue
             }
             remainingBytes -= size
             chosen.append(rank)
             updates.append(update)
-            if remainingBytes <= 0 || updates.count >= countMax { break }
+            if remainingBytes <= 0 || updates.count >= countMax {
+                break
+            }
         }
-        for rank in chosen { recordSends(rank, receivers, sendsMax) }
+        for rank in chosen {
+            recordSends(rank, receivers, sendsMax)
+        }
         return updates
     }
 
@@ -76,10 +89,14 @@ struct BroadcastQueue: Sendable {
     private static func rank(_ item: Item) -> Rank {
         let priority =
             switch item.update.status {
-            case .dead: 0
-            case .suspect: 1
-            case .leaving, .left: 2
-            case .alive: 3
+            case .dead:
+                0
+            case .suspect:
+                1
+            case .leaving, .left:
+                2
+            case .alive:
+                3
             }
         return Rank(sendCount: item.sendCount, priority: priority, id: item.update.id)
     }

@@ -4,7 +4,9 @@ internal import PeerCacheCore
 extension GossipMachine {
     /// The kinds of warnings that are rate-limited.
     enum Warning: Comparable, Sendable {
-        case duplicate, duplicateSuspected, unreachable
+        case duplicate
+        case duplicateSuspected
+        case unreachable
         case conflict(PeerID)
     }
 
@@ -15,13 +17,19 @@ extension GossipMachine {
     private static let recentDeathWindow = Duration.seconds(10)
     private static let dialBacksMax = 2
 
-    private func hasWarned(_ warning: Warning) -> Bool { warnings[warning].map { now - $0 < configuration.warningEvery } ?? false }
+    private func hasWarned(_ warning: Warning) -> Bool {
+        warnings[warning].map { now - $0 < configuration.warningEvery } ?? false
+    }
 
     mutating func shouldWarn(_ warning: Warning) -> Bool {
-        if hasWarned(warning) { return false }
+        if hasWarned(warning) {
+            return false
+        }
         if warnings.count >= Self.warningsMax {
             warnings.removeAll { _, at in now - at >= configuration.warningEvery }
-            if warnings.count >= Self.warningsMax { return false }
+            if warnings.count >= Self.warningsMax {
+                return false
+            }
         }
         warnings[warning] = now
         return true
@@ -32,10 +40,14 @@ extension GossipMachine {
     /// Called when `peer` has responded at `address`. If another member advertises the same address, `peer` has probably replaced it. This
     /// peer pings the old member and declares it dead if there is no response.
     mutating func challengeOtherMembers(_ peer: PeerID, at address: PeerAddress) {
-        if configuration.isObserver { return }
+        if configuration.isObserver {
+            return
+        }
         for member in members.values where member.record.address == address && member.status.isPresent {
             let id = member.record.id
-            if id == peer || id == me.id || hasWarned(.conflict(id)) { continue }
+            if id == peer || id == me.id || hasWarned(.conflict(id)) {
+                continue
+            }
             startFinalChallenges(member, replacedBy: peer)
         }
     }
@@ -44,7 +56,9 @@ extension GossipMachine {
     /// address alone does not prove that `peer` has replaced the other member.
     mutating func verifyAddressOwners(_ address: PeerAddress, _ peer: PeerID) {
         for member in members.values where member.record.address == address && member.status.isPresent {
-            if member.record.id != peer, member.record.id != me.id { dialAdditional(member.record.id) }
+            if member.record.id != peer, member.record.id != me.id {
+                dialAdditional(member.record.id)
+            }
         }
     }
 
@@ -53,7 +67,9 @@ extension GossipMachine {
         let other =
             successor
             ?? members.values.first { $0.status.isPresent && $0.record.id != old.id && $0.record.address == old.address }?.record.id
-        if let other, shouldWarn(.conflict(old.id)) { emit(.addressConflict(old.id, other)) }
+        if let other, shouldWarn(.conflict(old.id)) {
+            emit(.addressConflict(old.id, other))
+        }
     }
 
     // MARK: Advertised address
@@ -69,7 +85,9 @@ extension GossipMachine {
         guard let member = members[peer], member.status.isPresent, member.record.address == address, let link = links[peer],
             !link.open.isEmpty
         else { return }
-        if link.dialBacks < Self.dialBacksMax { return dialBack(member.record) }
+        if link.dialBacks < Self.dialBacksMax {
+            return dialBack(member.record)
+        }
         sendOrQueue(.unreachable(address), to: peer)
     }
 
@@ -80,23 +98,36 @@ extension GossipMachine {
     /// member that has been dead for 10 minutes is only retried at `retryEverySlow`.
     mutating func retryDeadMember() {
         let includesOld = slowRetryAt <= now
-        if includesOld { slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2) }
+        if includesOld {
+            slowRetryAt = now + (configuration.retryEverySlow - configuration.retryEvery / 2)
+        }
         var usedAddresses: Set<PeerAddress> = []  // Never iterated, so its order cannot affect determinism.
-        for member in members.values where member.status.isPresent { usedAddresses.insert(member.record.address) }
-        var dead: [Member] = [], recent: [Member] = []
+        for member in members.values where member.status.isPresent {
+            usedAddresses.insert(member.record.address)
+        }
+        var dead: [Member] = []
+        var recent: [Member] = []
         for member in members.values where member.status == .dead && !usedAddresses.contains(member.record.address) {
             let diedAt = HybridLogicalClock.milliseconds(of: min(now.hlc, member.since))
             let age = Duration.milliseconds(Int64(clamping: now.clusterMilliseconds - diedAt))
-            if age >= configuration.retryFastFor, !includesOld { continue }
-            if age >= Self.unlistedRetryFor, !seeds.isEmpty, seeds[member.record.address] == nil { continue }
+            if age >= configuration.retryFastFor, !includesOld {
+                continue
+            }
+            if age >= Self.unlistedRetryFor, !seeds.isEmpty, seeds[member.record.address] == nil {
+                continue
+            }
             guard links[member.record.id] == nil, canDial(member.record.address) else { continue }
             dead.append(member)
-            if age < Self.recentDeathWindow { recent.append(member) }
+            if age < Self.recentDeathWindow {
+                recent.append(member)
+            }
         }
         retryAt = now + random.jittered(recent.isEmpty ? configuration.retryEvery : retryEveryRecent)
         // Prefer members that died recently. Every other retry chooses among all dead members, so that the rest are still dialled.
         retries &+= 1
-        if recent.isEmpty || retries.isMultiple(of: 2) { recent = dead }
+        if recent.isEmpty || retries.isMultiple(of: 2) {
+            recent = dead
+        }
         guard dials.count < configuration.dialsMax, let member = recent.randomElement(using: &random) else { return }
         startDial(to: member.record.address, .deadMember, expecting: member.record.id, limit: configuration.dialTimeout)
     }

@@ -22,13 +22,19 @@ extension GossipMachine {
         guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
             switch entry.reason {
-            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate, .outdated: return .foreign(address, entry.reason)
+            case .cluster, .secret, .clock, .region, .http, .encryption, .certificate, .outdated:
+                return .foreign(address, entry.reason)
             // These mismatches can occur during a rolling deploy. They must not block startup, because the deploy waits for this peer.
-            case .version, .settings, .isSelf: break
+            case .version, .settings, .isSelf:
+                break
             }
         }
-        if hasAddressesToTry { return .searching }
-        if discoveryRespondedAt == nil { return .undiscovered }
+        if hasAddressesToTry {
+            return .searching
+        }
+        if discoveryRespondedAt == nil {
+            return .undiscovered
+        }
         return isProbablyUnlisted ? .unlisted : nil
     }
 
@@ -37,7 +43,9 @@ extension GossipMachine {
     /// Peers that start together can find each other before they find the existing cluster, so finding a member does not end the search.
     /// The search ends when all discovered addresses have been tried, or when a known member has run for longer than `searchTimeout`.
     package var isSearching: Bool {
-        if let bootstrapStatus { return bootstrapStatus.isSearching }
+        if let bootstrapStatus {
+            return bootstrapStatus.isSearching
+        }
         let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchTimeout.millisecondsRoundedUp))
         return stage == .joined && hasAddressesToTry
             && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
@@ -56,7 +64,9 @@ extension GossipMachine {
     /// Whether the discovery result may date from before this peer started. Name servers cache responses, even "no such name". If the
     /// result lists this peer's host, it is recent enough to include every peer that started earlier.
     private var mayBeUnlisted: Bool {
-        if !hasDiscovered { return true }
+        if !hasDiscovered {
+            return true
+        }
         return configuration.expectsOwnAddressInDiscovery
             && !seeds.keys.contains { $0.host == me.address.host || ownAddresses.contains($0) }
     }

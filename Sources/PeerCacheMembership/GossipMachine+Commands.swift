@@ -6,7 +6,8 @@ extension GossipMachine {
         case .join:
             guard stage == .idle else { return }
             stage = .joined
-            (joinedAt, resolveAt) = (now, now)
+            joinedAt = now
+            resolveAt = now
             retryAt = now + random.jittered(configuration.retryEvery)
         case .leave:
             guard stage == .idle || stage == .joined else { return }
@@ -16,13 +17,19 @@ extension GossipMachine {
             raiseIncarnation(above: me.incarnation)
             broadcast(me.id)
         case .update(let metadata, let weight):
-            updateRecord { ($0.metadata, $0.weight) = (metadata ?? $0.metadata, weight ?? $0.weight) }
+            updateRecord {
+                $0.metadata = metadata ?? $0.metadata
+                $0.weight = weight ?? $0.weight
+            }
         case .advertise(let address):
             updateRecord { $0.address = address }
             seedsChanged = true
-        case .sync(let peer): requestSync(with: peer)
-        case .connect(let peer): dialSoon(peer)
-        case .stopped: stop()
+        case .sync(let peer):
+            requestSync(with: peer)
+        case .connect(let peer):
+            dialSoon(peer)
+        case .stopped:
+            stop()
         }
     }
 
@@ -31,8 +38,12 @@ extension GossipMachine {
         change(&changed)
         guard changed != me else { return }
         // The incarnation cannot go any higher. A peer that has changed its record four billion times needs a new ID.
-        guard changed.incarnation < .max else { return trace(.recordRefused(me.id, .identity)) }
-        if let problem = changed.problem { return trace(.recordRefused(me.id, problem)) }
+        guard changed.incarnation < .max else {
+            return trace(.recordRefused(me.id, .identity))
+        }
+        if let problem = changed.problem {
+            return trace(.recordRefused(me.id, problem))
+        }
         changed.hlc = max(now.hlc, me.hlc &+ 1)
         me = changed
         raiseIncarnation(above: me.incarnation, withRecord: true)
@@ -42,7 +53,9 @@ extension GossipMachine {
         setOwnStatus(.left, withRecord: false)
         commitTableChanges()
         broadcast(me.id)
-        for connection in connections.keys { effects.append(.close(connection, .leaving)) }
+        for connection in connections.keys {
+            effects.append(.close(connection, .leaving))
+        }
         stage = .stopped
         links = SortedMap()
         connections = SortedMap()
@@ -51,6 +64,7 @@ extension GossipMachine {
         crashVotes = SortedMap()
         queue = BroadcastQueue()
         timers = TimerQueue()
-        (probe, syncs) = (nil, [])
+        probe = nil
+        syncs = []
     }
 }

@@ -9,17 +9,22 @@ extension GossipMachine {
     private static let stuckAfter = Duration.milliseconds(300)
 
     mutating func handleEstablished(_ id: ConnectionID, _ record: MemberRecord) {
-        let dial = dials[id], peer = record.id
+        let dial = dials[id]
+        let peer = record.id
         if let dial {
             endDial(id, dial)
-            if peer != me.id { recordSeedResponse(dial, answeredBy: peer) }
+            if peer != me.id {
+                recordSeedResponse(dial, answeredBy: peer)
+            }
         }
         guard connections[id] == nil else { return }
         if peer.originTag == me.id.originTag {
             postponeSeedDial(dial, atLeast: Self.pauseAfterGoodbye)
             return handleDuplicateIdentity(record, on: id)
         }
-        if let dial { challengeOtherMembers(peer, at: dial.address) }
+        if let dial {
+            challengeOtherMembers(peer, at: dial.address)
+        }
         let isNewcomer = members[peer] == nil
         merge(Member(record, status: .alive), .firstHand)
         guard let member = members[peer] else {
@@ -38,16 +43,30 @@ extension GossipMachine {
             return effects.append(.close(id, .replaced))
         }
         let isFirst = add(id, of: peer)
-        if !hadContact { firstContactAt = now }
+        if !hadContact {
+            firstContactAt = now
+        }
         sendInitialMessages(member, on: id, isFirst: isFirst, dialledAt: dial?.startedAt)
         // Two different records with the same incarnation mean that two processes have used this ID. Send the peer the stored record.
         if member.record.incarnation == record.incarnation, !member.record.hasSameContents(as: record) || member.record.hlc != record.hlc {
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: true)]), to: peer, on: id)
         }
-        closeDuplicates(of: peer, newest: id, replacesStuck: dial.map { if case .additional = $0.target { true } else { false } } ?? false)
+        closeDuplicates(
+            of: peer,
+            newest: id,
+            replacesStuck: dial.map {
+                if case .additional = $0.target {
+                    true
+                } else {
+                    false
+                }
+            } ?? false
+        )
         if dial == nil {
             verifyAddressOwners(record.address, peer)
-            if isFirst, isNewcomer { dialBack(record) }
+            if isFirst, isNewcomer {
+                dialBack(record)
+            }
         }
     }
 
@@ -71,32 +90,50 @@ extension GossipMachine {
         noteContact(with: peer)
         if member.status != .dead, let suspicion = links[peer]?.suspicion {
             challengeOnNewConnection(peer, on: id)
-            if let dialledAt, dialledAt >= suspicion.startedAt { clearSuspicion(peer) }
+            if let dialledAt, dialledAt >= suspicion.startedAt {
+                clearSuspicion(peer)
+            }
         } else if member.status == .dead || member.status == .suspect {
             // Tell the member that it is considered dead or suspect, so that it can refute the claim.
             send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: id)
         }
-        if let report = links[peer]?.deathReport { send(.updates(placement: digest, [report]), to: peer, on: id) }
-        if let current = probe, current.target == peer, let dialledAt, dialledAt >= current.startedAt { probeSucceeded(measured: false) }
+        if let report = links[peer]?.deathReport {
+            send(.updates(placement: digest, [report]), to: peer, on: id)
+        }
+        if let current = probe, current.target == peer, let dialledAt, dialledAt >= current.startedAt {
+            probeSucceeded(measured: false)
+        }
         handleCrashVoteConnection(peer, on: id, dialledAt: dialledAt)
         let waiting = links.change(peer) { Swift.exchange(&$0.waiting, with: []) }
-        for message in waiting ?? [] { send(message, to: peer, on: id) }
-        if isFirst, !Self.isInbound(id) { sendDigest(to: peer) }
+        for message in waiting ?? [] {
+            send(message, to: peer, on: id)
+        }
+        if isFirst, !Self.isInbound(id) {
+            sendDigest(to: peer)
+        }
     }
 
     mutating func handleClosed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
         dropSyncs(on: id)
-        guard let peer = connections[id], var link = links[peer] else { return handleLocalClose(id, outcome) }
+        guard let peer = connections[id], var link = links[peer] else {
+            return handleLocalClose(id, outcome)
+        }
         connections[id] = nil
         link.open.removeAll { $0.id == id }
         links[peer] = link
-        if case .closedByPeer(.clockSkew) = outcome, let member = members[peer] { handleClockSkewClose(by: member) }
+        if case .closedByPeer(.clockSkew) = outcome, let member = members[peer] {
+            handleClockSkewClose(by: member)
+        }
         guard let member = members[peer], member.status.isPresent else {
-            if link.open.isEmpty { links[peer] = nil }
+            if link.open.isEmpty {
+                links[peer] = nil
+            }
             return
         }
         // A `leaving` goodbye proves that the member has left. Do not wait for the `left` update, which may have been lost.
-        if case .closedByPeer(.leaving) = outcome { return declareLeft(member) }
+        if case .closedByPeer(.leaving) = outcome {
+            return declareLeft(member)
+        }
         var wait = random.duration(upTo: configuration.redialJitter)
         switch outcome {
         case .resetByPeer, .closedByPeer(nil):
@@ -105,11 +142,16 @@ extension GossipMachine {
         case .timedOut:
             probeNext(peer)
             wait += link.backoff
-        case .closedByPeer(.protocolError): wait += backoffAfterProtocolError(of: peer)
-        case .closedByPeer: wait = Self.pauseAfterGoodbye
-        default: break
+        case .closedByPeer(.protocolError):
+            wait += backoffAfterProtocolError(of: peer)
+        case .closedByPeer:
+            wait = Self.pauseAfterGoodbye
+        default:
+            break
         }
-        if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) { dial(peer, in: wait) }
+        if link.open.isEmpty, crashVotes[peer] == nil, keepsConnection(to: peer) {
+            dial(peer, in: wait)
+        }
     }
 
     /// Handles the end of a connection that this peer closed. The remote peer may have sent a `leaving` goodbye at the same moment. If so,
@@ -136,7 +178,9 @@ extension GossipMachine {
     /// Makes `peer` the next probe target. Each round allows only a limited number of extra probes. Otherwise, a connection that keeps
     /// failing could prevent the other members from being probed. O(members).
     private mutating func probeNext(_ peer: PeerID) {
-        if probe?.target == peer || configuration.isObserver { return }
+        if probe?.target == peer || configuration.isObserver {
+            return
+        }
         if let index = probeRound[probeRoundIndex...].firstIndex(of: peer) {
             probeRound.remove(at: index)
         } else if probeRound.count >= 2 * min(members.count, configuration.fullMeshMax) {
@@ -169,22 +213,30 @@ extension GossipMachine {
         }
         // The remote peer should close the duplicates that it dialled. In case it does not, limit the number of open connections.
         let remaining = links[peer]?.open ?? []
-        for connection in remaining.dropLast(Link.openMax) { close(connection.id, of: peer, .replaced) }
+        for connection in remaining.dropLast(Link.openMax) {
+            close(connection.id, of: peer, .replaced)
+        }
     }
 
-    private func isStuck(_ connection: Link.Connection) -> Bool { connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false }
+    private func isStuck(_ connection: Link.Connection) -> Bool {
+        connection.unansweredPingAt.map { now - $0 >= Self.stuckAfter } ?? false
+    }
 
     mutating func close(_ id: ConnectionID, of peer: PeerID, _ goodbye: Goodbye) {
         links.change(peer) { $0.open.removeAll { $0.id == id } }
         connections[id] = nil
-        if recentlyClosed.count >= Self.closedMax { recentlyClosed.removeFirst() }
+        if recentlyClosed.count >= Self.closedMax {
+            recentlyClosed.removeFirst()
+        }
         recentlyClosed.append((id, peer))
         effects.append(.close(id, goodbye))
     }
 
     /// Returns the connection that most recently received a frame. A stuck connection is chosen only if all connections are stuck.
     func preferredConnection(_ link: Link) -> ConnectionID? {
-        if link.open.count <= 1 { return link.open.first?.id }
+        if link.open.count <= 1 {
+            return link.open.first?.id
+        }
         return link.open.max { isStuck($0) != isStuck($1) ? isStuck($0) : $0.lastReceivedAt < $1.lastReceivedAt }?.id
     }
 
@@ -193,13 +245,20 @@ extension GossipMachine {
         links[peer]?.open.contains { now - $0.lastReceivedAt < configuration.recentFrameWindow } ?? false
     }
 
-    func newLink() -> Link { Link(lastReceivedAt: now, backoff: configuration.backoffMin) }
+    func newLink() -> Link {
+        Link(lastReceivedAt: now, backoff: configuration.backoffMin)
+    }
 
     /// Connects to a member that joined or returned. The peer with the higher ID waits longer, so that the two do not both dial at once.
     mutating func startLink(to peer: PeerID) {
-        if links[peer] == nil { links[peer] = newLink() }
+        if links[peer] == nil {
+            links[peer] = newLink()
+        }
         guard links[peer]?.open.isEmpty == true, keepsConnection(to: peer) else { return }
-        links.change(peer) { ($0.backoff, $0.dialAt) = (configuration.backoffMin, nil) }
+        links.change(peer) {
+            $0.backoff = configuration.backoffMin
+            $0.dialAt = nil
+        }
         dial(peer, in: random.duration(upTo: configuration.redialJitter) + (me.id < peer ? .zero : configuration.crashVoteDialInterval))
     }
 
@@ -210,7 +269,9 @@ extension GossipMachine {
             link.suspicion = nil
             link.waiting = []
         }
-        if links[peer]?.open.isEmpty == true { links[peer] = nil }
+        if links[peer]?.open.isEmpty == true {
+            links[peer] = nil
+        }
     }
 
     /// Closes idle connections that are not required. Called periodically. O(members).
@@ -219,8 +280,12 @@ extension GossipMachine {
             let isPresent = members[peer]?.status.isPresent == true
             let limit = isPresent ? configuration.idleAfter : Duration.seconds(10)
             guard !isPresent || !keepsConnection(to: peer), now - link.lastReceivedAt > limit else { continue }
-            for connection in link.open { close(connection.id, of: peer, .idle) }
-            if !isPresent { links[peer] = nil }
+            for connection in link.open {
+                close(connection.id, of: peer, .idle)
+            }
+            if !isPresent {
+                links[peer] = nil
+            }
         }
     }
 }

@@ -34,7 +34,9 @@ extension GossipMachine {
     /// is outside the placement, if a recent vote found it alive, or if `crashVotesMax` votes are open.
     @discardableResult mutating func openCrashVote(about member: Member) -> Bool {
         let peer = member.record.id
-        if crashVotes.contains(peer) { return true }
+        if crashVotes.contains(peer) {
+            return true
+        }
         guard !configuration.isObserver, member.status.isPlaced, crashVoteCooldowns[peer] == nil else { return false }
         guard crashVotes.count < configuration.crashVotesMax else {
             trace(.casesFull(peer))
@@ -43,14 +45,23 @@ extension GossipMachine {
         sequence &+= 1
         let isWatched = watchers(of: peer).contains(me.id)
         let new = CrashVote(
-            incarnation: member.record.incarnation, openedAt: now, generation: nextGeneration(), sequence: sequence, isWatcher: isWatched)
+            incarnation: member.record.incarnation,
+            openedAt: now,
+            generation: nextGeneration(),
+            sequence: sequence,
+            isWatcher: isWatched
+        )
         crashVotes[peer] = new
         trace(.caseOpened(peer))
         let request = GossipMessage.ping(sequence: new.sequence, placement: digest, updates: [])
-        for open in links[peer]?.open ?? [] { send(request, to: peer, on: open.id) }
+        for open in links[peer]?.open ?? [] {
+            send(request, to: peer, on: open.id)
+        }
         schedule(Self.crashVoteTimeout, .crashVoteExpiry(peer, generation: new.generation))
         guard isWatched else { return true }
-        for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) { sendOrQueue(request, to: other) }
+        for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) {
+            sendOrQueue(request, to: other)
+        }
         schedule(random.duration(upTo: configuration.redialJitter), .crashVoteDial(peer, generation: new.generation))
         return true
     }
@@ -70,13 +81,17 @@ extension GossipMachine {
         guard let member = members[peer], member.status.isPlaced, openCrashVote(about: member) else { return }
         let isFirst = crashVotes.change(peer) { current in
             current.rejections += 1
-            if current.firstRejection == nil { current.firstRejection = now }
+            if current.firstRejection == nil {
+                current.firstRejection = now
+            }
             return current.isWatcher && current.rejections == 1
         }
         if isFirst == true {
             crashVotes.change(peer) { $0.isAnnounced = true }
             sendToWatchers(.accuse, about: peer, member.record.incarnation)
-            if member.status == .alive { suspect(member) }
+            if member.status == .alive {
+                suspect(member)
+            }
         }
         vote(about: peer)
     }
@@ -88,19 +103,25 @@ extension GossipMachine {
                 current.received.append(peer)
                 return true
             }
-            if isNewContact == true { vote(about: subject) }
+            if isNewContact == true {
+                vote(about: subject)
+            }
         }
     }
 
     mutating func handleCrashVoteAck(_ peer: PeerID, _ sequence: UInt64) {
-        if let current = crashVotes[peer], current.sequence == sequence { cancelCrashVote(peer) }
+        if let current = crashVotes[peer], current.sequence == sequence {
+            cancelCrashVote(peer)
+        }
     }
 
     /// Handles a new connection to `peer`. If this peer started the dial after the crash vote opened, `peer` is alive and the vote is
     /// cancelled. Any other connection may date from before the crash, so this peer sends a ping on it to check.
     mutating func handleCrashVoteConnection(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
         guard let current = crashVotes[peer] else { return }
-        if let dialledAt, dialledAt >= current.openedAt { return cancelCrashVote(peer) }
+        if let dialledAt, dialledAt >= current.openedAt {
+            return cancelCrashVote(peer)
+        }
         send(.ping(sequence: current.sequence, placement: digest, updates: []), to: peer, on: connection)
     }
 
@@ -116,7 +137,9 @@ extension GossipMachine {
     private mutating func closeCrashVote(_ peer: PeerID) {
         crashVotes[peer] = nil
         trace(.caseClosed(peer))
-        if links[peer]?.open.isEmpty == true, keepsConnection(to: peer) { dialSoon(peer) }
+        if links[peer]?.open.isEmpty == true, keepsConnection(to: peer) {
+            dialSoon(peer)
+        }
     }
 
     mutating func updateCrashVote(of member: Member) {
@@ -132,7 +155,9 @@ extension GossipMachine {
 
     private mutating func sendToWatchers(_ step: Accusation.Step, about peer: PeerID, _ incarnation: UInt32) {
         let message = GossipMessage.accusation(Accusation(step, peer, incarnation: incarnation))
-        for watcher in watchers(of: peer) where watcher != me.id { sendOrQueue(message, to: watcher) }
+        for watcher in watchers(of: peer) where watcher != me.id {
+            sendOrQueue(message, to: watcher)
+        }
     }
 
     private mutating func vote(about peer: PeerID) {
@@ -142,7 +167,9 @@ extension GossipMachine {
         guard current.rejections >= configuration.rejectionsMin, now - first >= requiredSpan, current.received.count >= requiredContacts,
             healthScore <= 1, now >= votingResumesAt
         else { return }
-        if let last = current.votes[me.id], now - last < Self.voteAgainAfter { return }
+        if let last = current.votes[me.id], now - last < Self.voteAgainAfter {
+            return
+        }
         crashVotes.change(peer) { $0.votes[me.id] = now }
         trace(.voted(peer))
         sendToWatchers(.vote, about: peer, current.incarnation)
@@ -165,7 +192,9 @@ extension GossipMachine {
         let subject = accusation.subject
         guard subject != me.id else {
             // This peer is the accused. Announce a higher incarnation, which cancels the crash vote.
-            if accusation.step != .objection, accusation.incarnation >= me.incarnation { raiseIncarnation(above: accusation.incarnation) }
+            if accusation.step != .objection, accusation.incarnation >= me.incarnation {
+                raiseIncarnation(above: accusation.incarnation)
+            }
             return
         }
         guard let member = members[subject], member.status.isPlaced, member.record.incarnation <= accusation.incarnation else { return }
@@ -173,20 +202,28 @@ extension GossipMachine {
         case .objection:
             guard crashVotes[subject] != nil || crashVoteCooldowns[subject] == nil else { return }
             crashVoteCooldowns[subject] = now + configuration.objectionCooldown
-            if crashVotes[subject] != nil { closeCrashVote(subject) }
+            if crashVotes[subject] != nil {
+                closeCrashVote(subject)
+            }
         case .accuse, .vote:
             guard openCrashVote(about: member) else { return }
             let isVote = accusation.step == .vote
             crashVotes.change(subject) { current in
                 current.isAnnounced = true
-                if isVote { current.votes[peer] = now }
+                if isVote {
+                    current.votes[peer] = now
+                }
             }
-            if isVote { count(votesAbout: subject) }
+            if isVote {
+                count(votesAbout: subject)
+            }
         }
     }
 
     mutating func expireCrashVote(_ peer: PeerID, _ generation: UInt64) {
-        if let current = crashVotes[peer], current.generation == generation { closeCrashVote(peer) }
+        if let current = crashVotes[peer], current.generation == generation {
+            closeCrashVote(peer)
+        }
     }
 
     /// Called after this process was paused. Dials rejected before the pause must not combine with later ones to trigger a vote. Each crash

@@ -15,15 +15,21 @@ extension GossipMachine {
         let cooldownEnd = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
         let at = max(now + wait, cooldownEnd ?? now)
         let isScheduled = links.change(peer) { link in
-            if let earlier = link.dialAt, earlier <= at { return false }
+            if let earlier = link.dialAt, earlier <= at {
+                return false
+            }
             link.dialAt = at
             return true
         }
-        if isScheduled == true { timers.add(.dial(peer), at: at.nanoseconds) }
+        if isScheduled == true {
+            timers.add(.dial(peer), at: at.nanoseconds)
+        }
     }
 
     mutating func dialSoon(_ peer: PeerID) {
-        if links.change(peer, { $0.dials == 0 && $0.dialAt == nil }) == true { dial(peer, in: .zero) }
+        if links.change(peer, { $0.dials == 0 && $0.dialAt == nil }) == true {
+            dial(peer, in: .zero)
+        }
     }
 
     mutating func dialIsDue(_ peer: PeerID) {
@@ -31,7 +37,9 @@ extension GossipMachine {
         links.change(peer) { $0.dialAt = nil }
         guard let address = addressToDial(peer) else { return }
         guard dials.count < configuration.dialsMax else {
-            if !dialQueue.contains(peer) { dialQueue.append(peer) }
+            if !dialQueue.contains(peer) {
+                dialQueue.append(peer)
+            }
             return
         }
         startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialTimeout)
@@ -62,7 +70,9 @@ extension GossipMachine {
     mutating func startDial(to address: PeerAddress, _ target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
         lastDialID += 1
         dials[lastDialID] = Dial(address: address, target: target, startedAt: now)
-        if let member = target.member { links.change(member) { $0.dials += 1 } }
+        if let member = target.member {
+            links.change(member) { $0.dials += 1 }
+        }
         schedule(limit + Self.reportGrace, .dialOverdue(lastDialID))
         effects.append(.dial(lastDialID, address, expecting: peer, limit: limit))
     }
@@ -72,12 +82,19 @@ extension GossipMachine {
     /// Removes a finished dial, whatever its result, and starts the next queued one.
     mutating func endDial(_ id: ConnectionID, _ dial: Dial) {
         dials[id] = nil
-        if let member = dial.target.member { links.change(member) { $0.dials = max(0, $0.dials - 1) } }
-        seeds.change(dial.address) { ($0.isDialling, $0.isTried) = (false, true) }
+        if let member = dial.target.member {
+            links.change(member) { $0.dials = max(0, $0.dials - 1) }
+        }
+        seeds.change(dial.address) {
+            $0.isDialling = false
+            $0.isTried = true
+        }
         while dials.count < configuration.dialsMax, !dialQueue.isEmpty {
             let next = dialQueue.removeFirst()
             // Skip members that have connected or departed while they were queued.
-            if addressToDial(next) != nil { return self.dial(next, in: .zero) }
+            if addressToDial(next) != nil {
+                return self.dial(next, in: .zero)
+            }
         }
     }
 
@@ -103,9 +120,11 @@ extension GossipMachine {
         guard let dial = dials[id] else { return }
         endDial(id, dial)
         postponeSeedDial(dial, atLeast: .zero)
-        var isRejection = false, cooldown: Duration?
+        var isRejection = false
+        var cooldown: Duration?
         switch outcome {
-        case .refused: isRejection = true
+        case .refused:
+            isRejection = true
         case .foreign(.isSelf):
             handleSelfDial(at: dial.address)
             return dialSeeds()
@@ -113,16 +132,25 @@ extension GossipMachine {
             handleForeignAddress(at: dial.address, reason)
             isRejection = reason == .cluster || reason == .secret  // Other reasons do not suggest that the member is gone.
             cooldown = isRejection ? nil : self.cooldown(after: reason)
-        default: break
+        default:
+            break
         }
         switch dial.target {
-        case .candidate: dialSeeds()
-        case .deadMember, .duplicate: break
-        case .dialBack(let peer): dialBackFailed(peer, dial.address)
-        case .crashVote(let peer): if isRejection { recordRejectedDial(peer) }
+        case .candidate:
+            dialSeeds()
+        case .deadMember, .duplicate:
+            break
+        case .dialBack(let peer):
+            dialBackFailed(peer, dial.address)
+        case .crashVote(let peer):
+            if isRejection {
+                recordRejectedDial(peer)
+            }
         case .member(let peer), .additional(let peer):
             guard let link = links[peer], let member = members[peer] else { return }
-            if isRejection { recordRejectedDial(peer) }
+            if isRejection {
+                recordRejectedDial(peer)
+            }
             guard case .member = dial.target, link.open.isEmpty, member.status.isPresent, keepsConnection(to: peer) else { return }
             let jitter = random.duration(upTo: link.backoff / 4)
             links.change(peer) { $0.backoff = min(configuration.backoffMax, Self.memberBackoffMax, $0.backoff * 2) }
@@ -143,17 +171,25 @@ extension GossipMachine {
             seeds.change(address) { $0.isDialling = true }
             startDial(to: address, .candidate, expecting: nil, limit: configuration.dialTimeout)
         }
-        if availableDials > 0, let address = nextSeed(), let seed = seeds[address] { scheduleSeedDials(at: seed.dialAt) }
-        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() { scheduleSeedDials(at: cooldownEnd) }
+        if availableDials > 0, let address = nextSeed(), let seed = seeds[address] {
+            scheduleSeedDials(at: seed.dialAt)
+        }
+        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() {
+            scheduleSeedDials(at: cooldownEnd)
+        }
     }
 
-    private mutating func scheduleSeedDials(at time: Instant) { seedsAt = seedsAt.map { min($0, time) } ?? time }
+    private mutating func scheduleSeedDials(at time: Instant) {
+        seedsAt = seedsAt.map { min($0, time) } ?? time
+    }
 
     private func nextSeed() -> PeerAddress? {
         var best: (at: Instant, rank: UInt64, address: PeerAddress)?
         for (address, seed) in seeds where !seed.isKnown && !seed.isDialling && canDial(address) {
             let at = max(seed.dialAt, now)
-            if let best, best.at < at || best.at == at && best.rank <= seed.rank { continue }
+            if let best, best.at < at || best.at == at && best.rank <= seed.rank {
+                continue
+            }
             best = (at, seed.rank, address)
         }
         return best?.address

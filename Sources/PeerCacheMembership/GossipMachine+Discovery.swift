@@ -11,14 +11,22 @@ extension GossipMachine {
     }
 
     private var resolvePeriod: Duration {
-        if !hadContact { return configuration.resolveEveryAlone }
+        if !hadContact {
+            return configuration.resolveEveryAlone
+        }
         return seeds.values.contains { !$0.isKnown } ? configuration.resolveEveryPartial : configuration.resolveEvery
     }
 
     /// Handles a discovery result, which may be incomplete if `failed` is set. If it is empty, DNS may be down, so the old addresses stay.
     mutating func discovered(_ addresses: [PeerAddress], failed: Bool) {
-        if !failed { hasDiscovered = true }
-        if !hasDiscovered { discoveryRespondedAt = nil } else if discoveryRespondedAt == nil { discoveryRespondedAt = now }
+        if !failed {
+            hasDiscovered = true
+        }
+        if !hasDiscovered {
+            discoveryRespondedAt = nil
+        } else if discoveryRespondedAt == nil {
+            discoveryRespondedAt = now
+        }
         updateSeeds(at: addresses)
         // Do not use `bootstrapStatus` here, because it returns `.searching` instead of `.unlisted` while addresses are still being tried.
         let retriesSoon = hasDiscovered ? !hadContact && isProbablyUnlisted : now - joinedAt < configuration.searchTimeout
@@ -45,14 +53,18 @@ extension GossipMachine {
             }
             resolved[address] = seeds[address] ?? makeSeed(at: address)
         }
-        if dropped > 0 { trace(.candidatesDropped(dropped)) }
+        if dropped > 0 {
+            trace(.candidatesDropped(dropped))
+        }
         guard !resolved.isEmpty else { return }
         seeds = resolved
         refreshSeeds()
         dialSeeds()
         // The discovery interval is shorter while the result contains unknown addresses.
         let nextResolve = now + random.jittered(resolvePeriod)
-        if let due = resolveAt, nextResolve < due { resolveAt = nextResolve }
+        if let due = resolveAt, nextResolve < due {
+            resolveAt = nextResolve
+        }
     }
 
     private func makeSeed(at address: PeerAddress) -> Seed {
@@ -64,7 +76,9 @@ extension GossipMachine {
     mutating func refreshSeeds() {
         guard !seeds.isEmpty else { return }
         var usedAddresses = Set(ownAddresses.keys.filter { !canDial($0) })  // Never iterated, so its order cannot affect determinism.
-        for member in members.values where member.status.isPresent { usedAddresses.insert(member.record.address) }
+        for member in members.values where member.status.isPresent {
+            usedAddresses.insert(member.record.address)
+        }
         seeds.updateAll { address, seed in
             seed.isKnown = usedAddresses.contains(address) || seed.lastResponder.flatMap { members[$0]?.status.isPresent } ?? false
         }
@@ -86,11 +100,17 @@ extension GossipMachine {
     /// have the same clock reading, the process that dialled must generate the new ID.
     mutating func handleDuplicateIdentity(_ record: MemberRecord, on id: ConnectionID) {
         let isLater = record.hlc < me.hlc || record.hlc == me.hlc && !Self.isInbound(id)
-        if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) { emit(.duplicateIdentity) }
+        if isLater, stage == .idle || stage == .joined, shouldWarn(.duplicate) {
+            emit(.duplicateIdentity)
+        }
         effects.append(.close(id, .protocolError))
     }
 
-    mutating func reportSuspectedDuplicate() { if shouldWarn(.duplicateSuspected) { emit(.duplicateSuspected) } }
+    mutating func reportSuspectedDuplicate() {
+        if shouldWarn(.duplicateSuspected) {
+            emit(.duplicateSuspected)
+        }
+    }
 
     /// Dials a process that reportedly has this peer's origin tag, because only a handshake can prove a duplicate.
     mutating func verifyDuplicate(_ record: MemberRecord?) {
@@ -106,18 +126,25 @@ extension GossipMachine {
     /// Temporarily skips an address that does not belong to this cluster, and warns about it at most once per `warningEvery`.
     mutating func handleForeignAddress(at address: PeerAddress, _ reason: ForeignReason) {
         let cooldownEnd = now + cooldown(after: reason)
-        if let entry = seeds[address] { seeds[address]?.dialAt = max(entry.dialAt, cooldownEnd) }
+        if let entry = seeds[address] {
+            seeds[address]?.dialAt = max(entry.dialAt, cooldownEnd)
+        }
         if reason == .cluster, configuration.expectsOtherClustersInDiscovery {
             return
         }
         if let known = foreignAddresses[address], now - known.warnedAt < configuration.warningEvery {
-            foreignAddresses.change(address) { ($0.retryAt, $0.reason) = (cooldownEnd, reason) }
+            foreignAddresses.change(address) {
+                $0.retryAt = cooldownEnd
+                $0.reason = reason
+            }
             return
         }
         if foreignAddresses.count >= configuration.candidatesMax {
             foreignAddresses.removeAll { _, entry in now - entry.warnedAt >= configuration.warningEvery }
             // The table is still full, so this warning could not be recorded for rate limiting. Skip the warning.
-            if foreignAddresses.count >= configuration.candidatesMax { return }
+            if foreignAddresses.count >= configuration.candidatesMax {
+                return
+            }
         }
         foreignAddresses[address] = ForeignAddress(retryAt: cooldownEnd, warnedAt: now, reason: reason)
         emit(reason == .clock ? .clockSkew(address) : .foreignPeer(address, reason))
@@ -131,7 +158,9 @@ extension GossipMachine {
     mutating func handleClockSkewClose(by member: Member) {
         let cooldownEnd = now + cooldown(after: .clock)
         seeds.updateAll { _, seed in
-            if seed.lastResponder == member.record.id { seed.dialAt = max(seed.dialAt, cooldownEnd) }
+            if seed.lastResponder == member.record.id {
+                seed.dialAt = max(seed.dialAt, cooldownEnd)
+            }
         }
         handleForeignAddress(at: member.record.address, .clock)
     }

@@ -18,28 +18,44 @@ extension GossipMachine {
     mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
         queue.add(MemberUpdate(member, accuser: accuser, withRecord: withRecord), record: member.record)
-        if urgently { isUrgent = true }
+        if urgently {
+            isUrgent = true
+        }
     }
 
     mutating func takeUpdates() -> [MemberUpdate] {
-        if queue.isEmpty { return [] }
+        if queue.isEmpty {
+            return []
+        }
         return queue.next(bytes: configuration.piggybackBytesMax, countMax: Self.updatesPerMessageMax, receivers: 1, sendsMax: sendsMax)
     }
 
     /// Sends the updates that are due and schedules the rest. Called after each input.
     mutating func sendDueUpdates() {
-        if presentCount <= 1, !queue.isEmpty { queue = BroadcastQueue() }
+        if presentCount <= 1, !queue.isEmpty {
+            queue = BroadcastQueue()
+        }
         if queue.isEmpty {
-            (gossipAt, flushAt, secondFlushAt, isUrgent) = (nil, nil, nil, false)
+            gossipAt = nil
+            flushAt = nil
+            secondFlushAt = nil
+            isUrgent = false
             return
         }
-        if isUrgent, flushAt == nil { flushAt = flushTime() }
-        if let due = flushAt, due <= now { flush() }
+        if isUrgent, flushAt == nil {
+            flushAt = flushTime()
+        }
+        if let due = flushAt, due <= now {
+            flush()
+        }
         if let due = secondFlushAt, due <= now {
             secondFlushAt = nil
             sendUpdates(to: randomMembers(Self.flushMembers, except: lastFlushedTo), bytes: configuration.piggybackBytesMax)
         }
-        guard let due = gossipAt else { return gossipAt = now + configuration.gossipEvery }
+        guard let due = gossipAt else {
+            gossipAt = now + configuration.gossipEvery
+            return
+        }
         guard due <= now else { return }
         gossipAt = queue.isEmpty ? nil : now + configuration.gossipEvery
         sendUpdates(to: randomMembers(configuration.gossipFanout), bytes: configuration.roundBytesMax)
@@ -57,7 +73,8 @@ extension GossipMachine {
     }
 
     private mutating func flush() {
-        (flushAt, isUrgent) = (nil, false)
+        flushAt = nil
+        isUrgent = false
         flushTokens = max(0, flushTokens - 1)
         lastFlushAt = now
         lastFlushedTo = randomMembers(Self.flushMembers)
@@ -68,7 +85,9 @@ extension GossipMachine {
     private mutating func sendUpdates(to receivers: [PeerID], bytes: Int) {
         guard !receivers.isEmpty, !queue.isEmpty else { return }
         let updates = queue.next(bytes: bytes, countMax: Self.updatesPerMessageMax, receivers: receivers.count, sendsMax: sendsMax)
-        for peer in receivers { sendOrQueue(.updates(placement: digest, updates), to: peer) }
+        for peer in receivers {
+            sendOrQueue(.updates(placement: digest, updates), to: peer)
+        }
     }
 
     /// Sends the member's state to every connected peer. These messages do not count towards the update's retransmit limit.
@@ -76,7 +95,9 @@ extension GossipMachine {
         guard let member = members[id] else { return }
         let updates = [MemberUpdate(member, withRecord: true)]
         for (peer, link) in links where peer != id {
-            if let connection = preferredConnection(link) { send(.updates(placement: digest, updates), to: peer, on: connection) }
+            if let connection = preferredConnection(link) {
+                send(.updates(placement: digest, updates), to: peer, on: connection)
+            }
         }
     }
 
@@ -85,7 +106,9 @@ extension GossipMachine {
     /// Returns up to `count` distinct random members other than this peer. They are sampled from `links` rather than the member table,
     /// because after many restarts the table consists mostly of departed members.
     mutating func randomMembers(
-        _ count: Int, except excluded: [PeerID] = [], where isEligible: (Member) -> Bool = { $0.status.isPresent }
+        _ count: Int,
+        except excluded: [PeerID] = [],
+        where isEligible: (Member) -> Bool = { $0.status.isPresent }
     ) -> [PeerID] {
         let ids = links.keys
         guard count > 0, !ids.isEmpty else { return [] }
@@ -102,7 +125,9 @@ extension GossipMachine {
         }
         for _ in 0..<8 * (count + 2) where chosen.count < count {
             let id = ids[random.below(ids.count)]
-            if id != me.id, !excluded.contains(id), !chosen.contains(id), members[id].map(isEligible) ?? false { chosen.append(id) }
+            if id != me.id, !excluded.contains(id), !chosen.contains(id), members[id].map(isEligible) ?? false {
+                chosen.append(id)
+            }
         }
         return chosen
     }
@@ -111,17 +136,23 @@ extension GossipMachine {
 
     /// Sends a message on the preferred connection. If none is open, queues the message and dials the peer.
     mutating func sendOrQueue(_ message: GossipMessage, to peer: PeerID) {
-        if let link = links[peer], let connection = preferredConnection(link) { return send(message, to: peer, on: connection) }
+        if let link = links[peer], let connection = preferredConnection(link) {
+            return send(message, to: peer, on: connection)
+        }
         guard members[peer]?.status.isPresent == true else { return }
         links.change(peer) { link in
-            if link.waiting.count >= Link.waitingMax { link.waiting.removeFirst() }
+            if link.waiting.count >= Link.waitingMax {
+                link.waiting.removeFirst()
+            }
             link.waiting.append(message)
         }
         dialSoon(peer)
     }
 
     mutating func send(_ message: GossipMessage, to peer: PeerID, on connection: ConnectionID) {
-        if configuration.isObserver, !Self.isAllowedFromObserver(message) { return }
+        if configuration.isObserver, !Self.isAllowedFromObserver(message) {
+            return
+        }
         if case .ping = message {
             links.change(peer) { link in
                 for index in link.open.indices where link.open[index].id == connection {

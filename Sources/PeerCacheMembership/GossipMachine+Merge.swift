@@ -5,11 +5,16 @@ extension Member {
     /// leaving members do not. Otherwise, suspecting a leaving member would assign slots to it again.
     private var rank: Int {
         switch status {
-        case .alive: 0
-        case .suspect: 1
-        case .leaving: 2
-        case .dead: 3
-        case .left: 4
+        case .alive:
+            0
+        case .suspect:
+            1
+        case .leaving:
+            2
+        case .dead:
+            3
+        case .left:
+            4
         }
     }
 
@@ -24,9 +29,12 @@ extension Member {
             let since = max(status == .left ? since : 0, other.status == .left ? other.since : 0)
             return Member(newer.record, status: .left, since: since)
         }
-        if record.incarnation != other.record.incarnation { return newer }
+        if record.incarnation != other.record.incarnation {
+            return newer
+        }
         // If two peers both declared the member dead, use the later timestamp, so that all peers purge the member at the same hour.
-        let local = (rank, since, cause?.rawValue ?? 0), remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
+        let local = (rank, since, cause?.rawValue ?? 0)
+        let remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
         let winner = remote > local ? other : self
         return Member(record, status: winner.status, cause: winner.cause, since: winner.since)
     }
@@ -61,12 +69,17 @@ extension GossipMachine {
             trace(.messageTooLarge(from: sender, members: updates.count))
             return false
         }
-        var missing: [PeerID] = [], isAccused = false
+        var missing: [PeerID] = []
+        var isAccused = false
         for update in updates {
             if update.id == me.id {
                 // Another process seems to be using this peer's ID. Fetch that process's record to learn its address.
-                if update.record == nil, update.status != .left, indicatesDuplicate(update), canVerifyDuplicate { missing.append(me.id) }
-                if handleUpdateAboutSelf(update) { isAccused = true }
+                if update.record == nil, update.status != .left, indicatesDuplicate(update), canVerifyDuplicate {
+                    missing.append(me.id)
+                }
+                if handleUpdateAboutSelf(update) {
+                    isAccused = true
+                }
             } else if let record = update.record ?? knownRecord(for: update) {
                 let member = Member(record, status: update.status, cause: update.cause, since: update.since)
                 merge(member, .gossip(sender, accuser: update.accuser))
@@ -74,7 +87,9 @@ extension GossipMachine {
                 missing.append(update.id)
             }
         }
-        if !missing.isEmpty { send(.fetch(missing), to: sender, on: connection) }
+        if !missing.isEmpty {
+            send(.fetch(missing), to: sender, on: connection)
+        }
         return isAccused
     }
 
@@ -86,7 +101,9 @@ extension GossipMachine {
     }
 
     private func isNewer(_ update: MemberUpdate) -> Bool {
-        if !update.status.isPresent, update.since < departedCutoff { return false }
+        if !update.status.isPresent, update.since < departedCutoff {
+            return false
+        }
         guard let known = members[update.id] else { return true }
         return known.status != .left && update.incarnation > known.record.incarnation
     }
@@ -94,14 +111,18 @@ extension GossipMachine {
     /// Merges an entry into the table if it supersedes the local one.
     mutating func merge(_ received: Member, _ source: Source) {
         let id = received.record.id
-        if let problem = received.record.problem { return trace(.recordRefused(id, problem)) }
+        if let problem = received.record.problem {
+            return trace(.recordRefused(id, problem))
+        }
         if id == me.id {
             handleUpdateAboutSelf(MemberUpdate(received, withRecord: true))
             return
         }
         let remote = normalized(received)
         // Departed members are purged every hour. Do not add one back from a peer that has not purged it yet.
-        if !remote.status.isPresent, remote.since < departedCutoff { return }
+        if !remote.status.isPresent, remote.since < departedCutoff {
+            return
+        }
         let local = members[id]
         let result = local?.merged(with: remote) ?? remote
         guard result != local else {
@@ -114,15 +135,23 @@ extension GossipMachine {
         }
         if let local, local.status.isPresent, result.status == .dead, !configuration.isObserver {
             switch source {
-            case .gossip(let sender, _): if hasRecentFrame(id) { return startFinalChallenges(remote, from: sender) }
+            case .gossip(let sender, _):
+                if hasRecentFrame(id) {
+                    return startFinalChallenges(remote, from: sender)
+                }
             case .table(let sender):
-                if local.status == .alive || hasRecentFrame(id) { return verifySyncedDeath(remote, local, from: sender) }
-            case .firstHand: break
+                if local.status == .alive || hasRecentFrame(id) {
+                    return verifySyncedDeath(remote, local, from: sender)
+                }
+            case .firstHand:
+                break
             }
         }
         if result.status.isPresent, local?.status.isPresent != true, let existing = originTags[id.originTag], existing != id {
             // The origin tag is already taken. The peer that started later must generate a new ID.
-            if existing == me.id { verifyDuplicate(result.record) }
+            if existing == me.id {
+                verifyDuplicate(result.record)
+            }
             return trace(.originTagTaken(id: id, holder: existing))
         }
         guard local != nil || makeRoom(for: remote) else { return }
@@ -131,24 +160,44 @@ extension GossipMachine {
 
     /// Handles a death reported by a full sync. The report may date from a partition that has since healed, so the member may refute it.
     private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
-        if hasRecentFrame(report.record.id) { startFinalChallenges(report, from: sender) } else { suspect(local, deathReport: report) }
+        if hasRecentFrame(report.record.id) {
+            startFinalChallenges(report, from: sender)
+        } else {
+            suspect(local, deathReport: report)
+        }
     }
 
     /// Applies a death report after the member has failed to respond to its challenges.
     mutating func apply(_ report: Member) {
         guard let local = members[report.record.id] else { return }
         let result = local.merged(with: report)
-        if result != local { adopt(result, over: local, .gossip(me.id, accuser: 0)) }
+        if result != local {
+            adopt(result, over: local, .gossip(me.id, accuser: 0))
+        }
     }
 
     private mutating func adopt(_ result: Member, over local: Member?, _ source: Source) {
         let id = result.record.id
         put(result, over: local)
-        let accuser: UInt32 = if case .gossip(_, let accuser) = source { accuser } else { 0 }
-        if result.status == .suspect, !configuration.isObserver { recordSuspicion(of: id, result.record.incarnation, by: accuser) }
-        if case .table = source, !gossipsSyncedEntries { return }
+        let accuser: UInt32 =
+            if case .gossip(_, let accuser) = source {
+                accuser
+            } else {
+                0
+            }
+        if result.status == .suspect, !configuration.isObserver {
+            recordSuspicion(of: id, result.record.incarnation, by: accuser)
+        }
+        if case .table = source, !gossipsSyncedEntries {
+            return
+        }
         let hasNewRecord = local?.record.hlc != result.record.hlc
-        let isFirstHand = if case .firstHand = source { true } else { false }
+        let isFirstHand =
+            if case .firstHand = source {
+                true
+            } else {
+                false
+            }
         let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
         let withRecord = hasNewRecord || local?.status.isPresent != true && result.status.isPresent
         enqueueUpdate(id, withRecord: withRecord, accuser: accuser, urgently: isUrgent)
@@ -159,24 +208,35 @@ extension GossipMachine {
 
     mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
         switch links.change(id, { $0.suspicion == nil }) {
-        case true?: startSuspicion(of: id, incarnation: incarnation, accuser: accuser)
-        case false?: confirmSuspicion(id, by: accuser)
-        case nil: break
+        case true?:
+            startSuspicion(of: id, incarnation: incarnation, accuser: accuser)
+        case false?:
+            confirmSuspicion(id, by: accuser)
+        case nil:
+            break
         }
     }
 
     /// Sanitizes a received entry, so that only `dead` members have a cause and no departure time is in the future.
     private func normalized(_ received: Member) -> Member {
         var member = received
-        if received.status != .dead { member.cause = nil } else if received.cause == nil { member.cause = .silent }
+        if received.status != .dead {
+            member.cause = nil
+        } else if received.cause == nil {
+            member.cause = .silent
+        }
         // Observers ignore suspicions, because observers are not notified when a suspicion is lifted.
-        if configuration.isObserver, received.status == .suspect { member.status = .alive }
+        if configuration.isObserver, received.status == .suspect {
+            member.status = .alive
+        }
         member.since = received.status.isPresent ? 0 : min(received.since, now.hlc)
         return member
     }
 
     private mutating func makeRoom(for newcomer: Member) -> Bool {
-        if members.count < configuration.membersMax { return true }
+        if members.count < configuration.membersMax {
+            return true
+        }
         if newcomer.status.isPresent, let oldest = oldestDeparted() {
             purge(oldest)
             return true

@@ -10,7 +10,9 @@ extension GossipMachine {
         case .ping(let sequence, let placement, let updates):
             let isAccused = mergeUpdates(updates, from: peer, on: connection)
             var outgoing = takeUpdates()
-            if isAccused { prependOwnUpdate(&outgoing) }
+            if isAccused {
+                prependOwnUpdate(&outgoing)
+            }
             send(.ack(sequence: sequence, placement: digest, updates: outgoing), to: peer, on: connection)
             comparePlacement(placement, with: peer)
         case .ack(let sequence, let placement, let updates):
@@ -26,14 +28,26 @@ extension GossipMachine {
         case .updates(let placement, let updates):
             mergeAndRefute(updates, from: peer, on: connection)
             comparePlacement(placement, with: peer)
-        case .accusation(let accusation): received(accusation, from: peer)
+        case .accusation(let accusation):
+            received(accusation, from: peer)
         case .digest(let digest):
-            if configuration.isObserver { adoptCutoff(digest, of: peer) } else { compare(digest, with: peer, on: connection) }
-        case .ranges(let cutoff, let sums): compare(sums, cutoff, with: peer, on: connection)
-        case .summary(let summary): compare(summary, with: peer, on: connection)
-        case .fetch(let ids): answerFetch(of: ids, from: peer, on: connection)
-        case .sync(let remote): mergeSyncBatch(remote, from: peer, on: connection)
-        case .unreachable(let address): if address == me.address, shouldWarn(.unreachable) { emit(.addressUnreachable(address)) }
+            if configuration.isObserver {
+                adoptCutoff(digest, of: peer)
+            } else {
+                compare(digest, with: peer, on: connection)
+            }
+        case .ranges(let cutoff, let sums):
+            compare(sums, cutoff, with: peer, on: connection)
+        case .summary(let summary):
+            compare(summary, with: peer, on: connection)
+        case .fetch(let ids):
+            answerFetch(of: ids, from: peer, on: connection)
+        case .sync(let remote):
+            mergeSyncBatch(remote, from: peer, on: connection)
+        case .unreachable(let address):
+            if address == me.address, shouldWarn(.unreachable) {
+                emit(.addressUnreachable(address))
+            }
         }
     }
 
@@ -51,23 +65,33 @@ extension GossipMachine {
             link.lastReceivedAt = now
             link.backoff = configuration.backoffMin
         }
-        if isKnown == nil { return false }
+        if isKnown == nil {
+            return false
+        }
         noteContact(with: peer)
-        if !crashVotes.isEmpty { recordContactInCrashVotes(peer) }
-        if members[peer]?.status == .dead { resendDeathReport(peer, on: connection) }
+        if !crashVotes.isEmpty {
+            recordContactInCrashVotes(peer)
+        }
+        if members[peer]?.status == .dead {
+            resendDeathReport(peer, on: connection)
+        }
         return true
     }
 
     /// Records contact with a member. If no message has arrived for a long time, updates may have been missed, so a full sync starts.
     mutating func noteContact(with peer: PeerID) {
-        if let last = lastMessageAt, now - last >= configuration.resyncAfterSilence { sendDigest(to: peer) }
+        if let last = lastMessageAt, now - last >= configuration.resyncAfterSilence {
+            sendDigest(to: peer)
+        }
         lastMessageAt = now
     }
 
     /// Tells a member that this peer considers it dead. Called when a dead member keeps sending messages.
     private mutating func resendDeathReport(_ peer: PeerID, on connection: ConnectionID) {
         guard let member = members[peer], let link = links[peer] else { return }
-        if let last = link.deathReportSentAt, now - last < Self.deathReportInterval { return }
+        if let last = link.deathReportSentAt, now - last < Self.deathReportInterval {
+            return
+        }
         links.change(peer) { $0.deathReportSentAt = now }
         send(.updates(placement: digest, [MemberUpdate(member, withRecord: false)]), to: peer, on: connection)
     }
@@ -78,7 +102,9 @@ extension GossipMachine {
         if remote == digest {
             placementDiffersSince = nil
         } else if let since = placementDiffersSince {
-            if now - since < Self.placementSyncInterval { return }
+            if now - since < Self.placementSyncInterval {
+                return
+            }
             placementDiffersSince = now
             sendDigest(to: peer)
         } else {
@@ -113,7 +139,9 @@ extension GossipMachine {
         if indicatesDuplicate(received) {
             verifyDuplicate(received.record)
             // Other peers keep the first record they see for an incarnation. Only a higher incarnation can replace the duplicate's record.
-            if received.recordTimestamp > me.hlc { raiseIncarnation(above: incarnation, withRecord: true) }
+            if received.recordTimestamp > me.hlc {
+                raiseIncarnation(above: incarnation, withRecord: true)
+            }
         }
         guard received.status == .dead || received.status == .suspect else { return false }
         // A death report matters even if this peer has already refuted the earlier suspicion. Other peers took over this peer's slots when
@@ -136,14 +164,18 @@ extension GossipMachine {
     mutating func raiseIncarnation(above received: UInt32, withRecord: Bool = false) {
         let (next, overflow) = max(received, me.incarnation).addingReportingOverflow(1)
         // The maximum incarnation cannot be superseded. The only remedy is a new ID.
-        if overflow { reportSuspectedDuplicate() }
+        if overflow {
+            reportSuspectedDuplicate()
+        }
         me.incarnation = overflow ? .max : next
         setOwnStatus(stage == .leaving ? .leaving : .alive, withRecord: withRecord)
     }
 
     /// Whether the update describes a state that this peer never issued, which means that another process uses the same ID.
     func indicatesDuplicate(_ received: MemberUpdate) -> Bool {
-        if received.incarnation != me.incarnation { return received.incarnation > me.incarnation }
+        if received.incarnation != me.incarnation {
+            return received.incarnation > me.incarnation
+        }
         return received.recordTimestamp != me.hlc || (received.status == .leaving && stage != .leaving)
     }
 }

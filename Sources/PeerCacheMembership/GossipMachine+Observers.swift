@@ -8,23 +8,32 @@ extension GossipMachine {
     /// Whether an observer may send this message. Observers may only compare tables and fetch records.
     package static func isAllowedFromObserver(_ message: GossipMessage) -> Bool {
         switch message {
-        case .digest, .fetch: true
-        default: false
+        case .digest, .fetch:
+            true
+        default:
+            false
         }
     }
 
     mutating func answer(_ message: GossipMessage, of observer: PeerID, on connection: ConnectionID) {
         switch message {
-        case .digest(let remote): compare(remote, withObserver: observer, on: connection)
-        case .fetch(let ids): answerFetch(of: ids, from: observer, on: connection)
-        default: break
+        case .digest(let remote):
+            compare(remote, withObserver: observer, on: connection)
+        case .fetch(let ids):
+            answerFetch(of: ids, from: observer, on: connection)
+        default:
+            break
         }
     }
 
     /// Sends an observer a summary of the whole table if the digests differ. The observer then fetches the records that it lacks.
     private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
-        if remote.cutoff != departedCutoff { return send(.digest(tableDigest), to: observer, on: connection) }
-        if remote.low == digest, remote.high == secondDigest { return }
+        if remote.cutoff != departedCutoff {
+            return send(.digest(tableDigest), to: observer, on: connection)
+        }
+        if remote.low == digest, remote.high == secondDigest {
+            return
+        }
         sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }
 
@@ -34,11 +43,17 @@ extension GossipMachine {
     mutating func pollMembers() {
         let open = links.keys.filter { links[$0]?.open.isEmpty == false && members[$0]?.status.isPresent == true }
         if open.count < configuration.observedPeers {
-            for peer in randomMembers(configuration.observedPeers - open.count, except: open) { dialSoon(peer) }
+            for peer in randomMembers(configuration.observedPeers - open.count, except: open) {
+                dialSoon(peer)
+            }
         }
         // No member is connected. The known members may all have been replaced, so repeat discovery soon.
-        if open.isEmpty { resolveAt = resolveAt.map { min($0, now + Self.resolveEverySearching) } }
-        if !open.isEmpty { sendDigest(to: open[random.below(open.count)]) }
+        if open.isEmpty {
+            resolveAt = resolveAt.map { min($0, now + Self.resolveEverySearching) }
+        }
+        if !open.isEmpty {
+            sendDigest(to: open[random.below(open.count)])
+        }
     }
 
     private static let unlistedFor = Duration.seconds(5)
@@ -66,7 +81,9 @@ extension GossipMachine {
     mutating func adoptCutoff(_ remote: TableDigest, of peer: PeerID) {
         guard remote.cutoff != departedCutoff else { return }
         departedCutoff = remote.cutoff
-        for member in departed() where member.since < remote.cutoff { drop(member) }
+        for member in departed() where member.since < remote.cutoff {
+            drop(member)
+        }
         links.change(peer) { $0.syncedAt = nil }
         sendDigest(to: peer)
     }

@@ -7,9 +7,12 @@ extension GossipMachine {
 
     /// The probe period. It is longer than configured if this peer is unhealthy or the network is slow.
     private var period: Duration {
-        let scaledPeriod = scaled(configuration.period), actualDelay = indirectProbeOffset,
-            configuredDelay = scaled(configuration.indirectProbeOffset)
-        if actualDelay <= configuredDelay { return scaledPeriod }
+        let scaledPeriod = scaled(configuration.period)
+        let actualDelay = indirectProbeOffset
+        let configuredDelay = scaled(configuration.indirectProbeOffset)
+        if actualDelay <= configuredDelay {
+            return scaledPeriod
+        }
         return scaledPeriod * (actualDelay.nanosecondsSaturating / 1_000) / max(1, configuredDelay.nanosecondsSaturating / 1_000)
     }
 
@@ -22,7 +25,9 @@ extension GossipMachine {
         endProbe()
         probeAt = now + period
         runMaintenance()
-        if configuration.isObserver { return pollMembers() }
+        if configuration.isObserver {
+            return pollMembers()
+        }
         guard let target = nextTarget() else { return }
         sequence &+= 1
         probe = Probe(target: target, sequence: sequence, startedAt: now, endsAt: now + period)
@@ -36,7 +41,9 @@ extension GossipMachine {
             while probeRoundIndex < probeRound.count {
                 let target = probeRound[probeRoundIndex]
                 probeRoundIndex += 1
-                if let member = members[target], member.status.isPresent { return target }
+                if let member = members[target], member.status.isPresent {
+                    return target
+                }
             }
             probeRound = probeTargets().shuffled(using: &random)
             probeRoundIndex = 0
@@ -46,7 +53,9 @@ extension GossipMachine {
 
     /// Returns the members to probe. In a small cluster, this peer probes all others. In a large one, it probes only those that it watches.
     private func probeTargets() -> [PeerID] {
-        if presentCount > configuration.fullMeshMax { return watchedByMe() }
+        if presentCount > configuration.fullMeshMax {
+            return watchedByMe()
+        }
         return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
     }
 
@@ -66,21 +75,31 @@ extension GossipMachine {
         if current.step < pings {
             ping(current.target, current.sequence)
         } else {
-            if current.step == pings { requestIndirectProbes() }
-            if current.step - pings < configuration.freshDialsMax { dialAdditional(current.target) }
+            if current.step == pings {
+                requestIndirectProbes()
+            }
+            if current.step - pings < configuration.freshDialsMax {
+                dialAdditional(current.target)
+            }
         }
         probe?.step += 1
         guard let next = stepTime(current.step + 1) else { return }
         let at = current.startedAt + next
-        if at < current.endsAt { probeStepAt = max(at, now) }
+        if at < current.endsAt {
+            probeStepAt = max(at, now)
+        }
     }
 
     /// Returns the offset of a step from the start of the probe, or `nil` if there is no such step.
     private func stepTime(_ step: Int) -> Duration? {
         let pings = configuration.pingOffsets.count
-        if step < pings { return scaled(configuration.pingOffsets[step]) }
+        if step < pings {
+            return scaled(configuration.pingOffsets[step])
+        }
         let dialIndex = step - pings
-        if dialIndex > 0, dialIndex >= configuration.freshDialsMax { return nil }
+        if dialIndex > 0, dialIndex >= configuration.freshDialsMax {
+            return nil
+        }
         return indirectProbeOffset + scaled(configuration.freshDialEvery) * dialIndex
     }
 
@@ -92,7 +111,9 @@ extension GossipMachine {
         guard let current = probe else { return }
         let chosen = randomMembers(configuration.indirectProbeCount, except: [current.target]) { $0.status == .alive }
         probe?.relays = chosen.count
-        for peer in chosen { sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer) }
+        for peer in chosen {
+            sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer)
+        }
     }
 
     private mutating func endProbe() {
@@ -105,7 +126,9 @@ extension GossipMachine {
         let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
         changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
         trace(.probeFailed(ended.target))
-        if now < suspicionsResumeAt { return }
+        if now < suspicionsResumeAt {
+            return
+        }
         suspect(member)
     }
 
@@ -113,12 +136,16 @@ extension GossipMachine {
 
     /// Handles an ack. It may answer this peer's own probe, a ping that this peer relayed for another member, or a challenge.
     mutating func handleAck(_ sequence: UInt64, by peer: PeerID) {
-        if let current = probe, current.sequence == sequence { probeSucceeded(measured: current.step == 1 && current.target == peer) }
+        if let current = probe, current.sequence == sequence {
+            probeSucceeded(measured: current.step == 1 && current.target == peer)
+        }
         if let relay = relays[sequence], relay.target == peer {
             relays[sequence] = nil
             sendOrQueue(.ack(sequence: relay.sequence, placement: digest, updates: takeUpdates()), to: relay.requester)
         }
-        if links.change(peer, { $0.suspicion?.sequence == sequence }) == true { clearSuspicion(peer) }
+        if links.change(peer, { $0.suspicion?.sequence == sequence }) == true {
+            clearSuspicion(peer)
+        }
         handleCrashVoteAck(peer, sequence)
     }
 
@@ -127,13 +154,18 @@ extension GossipMachine {
         probe?.isAnswered = true
         probeStepAt = nil
         changeHealth(by: -1)
-        if measured { noteRoundTrip((now - current.startedAt).nanosecondsSaturating) }
+        if measured {
+            noteRoundTrip((now - current.startedAt).nanosecondsSaturating)
+        }
     }
 
     /// Updates `roundTrip`, which estimates the lower quartile of the round-trip times. A faster sample lowers the estimate by 3/64, and a
     /// slower sample raises it by 1/64. These steps balance out when a quarter of the samples are faster than the estimate.
     private mutating func noteRoundTrip(_ sample: Int64) {
-        if roundTrip == 0 { return roundTrip = max(1, sample) }
+        if roundTrip == 0 {
+            roundTrip = max(1, sample)
+            return
+        }
         let step = max(4, roundTrip / 16)
         roundTrip = sample > roundTrip ? roundTrip + step / 4 : max(1, roundTrip - step * 3 / 4)
     }
@@ -157,6 +189,8 @@ extension GossipMachine {
     }
 
     mutating func handleNack(_ sequence: UInt64) {
-        if let current = probe, current.sequence == sequence, !current.isAnswered { probe?.nacks = min(current.relays, current.nacks + 1) }
+        if let current = probe, current.sequence == sequence, !current.isAnswered {
+            probe?.nacks = min(current.relays, current.nacks + 1)
+        }
     }
 }

@@ -11,17 +11,23 @@ extension GossipMachine {
             put(Member(member.record, status: .suspect), over: member)
             startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
-        case .suspect: recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
+        case .suspect:
+            recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
         case .leaving:
             // A leaving member owns no slots, so the suspicion is not gossiped. The suspicion still times out, so that a member that hangs
             // does not stay `leaving` forever.
             if links.change(peer, { $0.suspicion == nil }) == true {
                 startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
             }
-        case .left, .dead: return
+        case .left, .dead:
+            return
         }
-        if let deathReport { links.change(peer) { $0.suspicion?.deathReport = deathReport } }
-        if let suspicion = links[peer]?.suspicion, suspicion.periodicChallenges == 0 { sendPeriodicChallenge(peer, suspicion.generation) }
+        if let deathReport {
+            links.change(peer) { $0.suspicion?.deathReport = deathReport }
+        }
+        if let suspicion = links[peer]?.suspicion, suspicion.periodicChallenges == 0 {
+            sendPeriodicChallenge(peer, suspicion.generation)
+        }
     }
 
     mutating func startSuspicion(of peer: PeerID, incarnation: UInt32, accuser: UInt32) {
@@ -31,8 +37,13 @@ extension GossipMachine {
         // Start at the minimum timeout if there are too few members to confirm the suspicion.
         let longest = count - 2 < configuration.confirmations ? shortest : shortest * configuration.suspicionMaxFactor
         let suspicion = Suspicion(
-            incarnation: incarnation, startedAt: now, accusers: accuser == 0 ? [] : [accuser], minTimeout: shortest, maxTimeout: longest,
-            generation: nextGeneration())
+            incarnation: incarnation,
+            startedAt: now,
+            accusers: accuser == 0 ? [] : [accuser],
+            minTimeout: shortest,
+            maxTimeout: longest,
+            generation: nextGeneration()
+        )
         guard links.change(peer, { $0.suspicion = suspicion }) != nil else { return }
         scheduleTimeout(of: suspicion, about: peer)
     }
@@ -45,7 +56,9 @@ extension GossipMachine {
         suspicion.accusers.append(accuser)
         links.change(peer) { $0.suspicion = suspicion }
         scheduleTimeout(of: suspicion, about: peer)
-        if members[peer]?.status == .suspect { enqueueUpdate(peer, withRecord: false, accuser: accuser, urgently: false) }
+        if members[peer]?.status == .suspect {
+            enqueueUpdate(peer, withRecord: false, accuser: accuser, urgently: false)
+        }
     }
 
     private mutating func scheduleTimeout(of suspicion: Suspicion, about peer: PeerID) {
@@ -67,7 +80,9 @@ extension GossipMachine {
         guard let member = members[peer], member.status.isPresent, var suspicion = links[peer]?.suspicion,
             suspicion.generation == generation, case .running = suspicion.phase, deadline(of: suspicion) <= now
         else { return }
-        if now < suspicionsResumeAt { return timers.add(.suspicion(peer, generation: generation), at: suspicionsResumeAt.nanoseconds) }
+        if now < suspicionsResumeAt {
+            return timers.add(.suspicion(peer, generation: generation), at: suspicionsResumeAt.nanoseconds)
+        }
         suspicion.phase = .verifying(deathReport: nil)
         startVerifying(peer, suspicion)
     }
@@ -101,7 +116,9 @@ extension GossipMachine {
                 return timers.add(.finalChallenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds)
             }
             links.change(peer) { $0.suspicion = nil }
-            guard let report else { return declareDead(member, suspicion.successor == nil ? .silent : .replaced) }
+            guard let report else {
+                return declareDead(member, suspicion.successor == nil ? .silent : .replaced)
+            }
             return apply(report)
         }
         links.change(peer) { $0.suspicion?.finalChallenges += 1 }
@@ -115,7 +132,9 @@ extension GossipMachine {
 
     private mutating func challenge(_ peer: PeerID) {
         guard let link = links[peer], let ping = makeChallenge(for: peer) else { return }
-        for open in link.open { send(ping, to: peer, on: open.id) }
+        for open in link.open {
+            send(ping, to: peer, on: open.id)
+        }
         dialAdditional(peer)
     }
 
@@ -128,21 +147,29 @@ extension GossipMachine {
             links.change(peer) { $0.suspicion = suspicion }
         }
         accused.status = .suspect
-        if let report = suspicion.deathReport { accused = report }
-        if case .verifying(let report?) = suspicion.phase { accused = report }
+        if let report = suspicion.deathReport {
+            accused = report
+        }
+        if case .verifying(let report?) = suspicion.phase {
+            accused = report
+        }
         let update = MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
         return .ping(sequence: suspicion.sequence, placement: digest, updates: [update])
     }
 
     mutating func challengeOnNewConnection(_ peer: PeerID, on connection: ConnectionID) {
-        if let ping = makeChallenge(for: peer) { send(ping, to: peer, on: connection) }
+        if let ping = makeChallenge(for: peer) {
+            send(ping, to: peer, on: connection)
+        }
     }
 
     /// Challenges a member that was reported dead. The report is doubtful, because the member recently sent a frame to this peer.
     mutating func startFinalChallenges(_ report: Member, from sender: PeerID) {
         let peer = report.record.id
         guard let link = links[peer] else { return }
-        if case .verifying(_?)? = link.suspicion?.phase { return }
+        if case .verifying(_?)? = link.suspicion?.phase {
+            return
+        }
         trace(.verdictChallenged(peer, by: sender))
         var suspicion = link.suspicion ?? Suspicion(incarnation: report.record.incarnation, startedAt: now)
         suspicion.phase = .verifying(deathReport: report)
@@ -156,7 +183,9 @@ extension GossipMachine {
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
         var suspicion = link.suspicion ?? Suspicion(incarnation: member.record.incarnation, startedAt: now)
         suspicion.successor = successor
-        if case .running = suspicion.phase { suspicion.phase = .verifying(deathReport: nil) }
+        if case .running = suspicion.phase {
+            suspicion.phase = .verifying(deathReport: nil)
+        }
         startVerifying(peer, suspicion)
     }
 

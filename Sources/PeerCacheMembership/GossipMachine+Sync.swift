@@ -29,13 +29,17 @@ extension GossipMachine {
 
     mutating func syncWithRandomMember() {
         syncAt = now + random.jittered(configuration.syncEvery)
-        if let peer = randomMembers(1).first { sendDigest(to: peer) }
+        if let peer = randomMembers(1).first {
+            sendDigest(to: peer)
+        }
     }
 
     /// Starts a rate-limited full sync for `Command.sync`, which the cache issues after a `notOwner` response.
     mutating func requestSync(with peer: PeerID) {
         guard let link = links[peer] else { return }
-        if let last = link.syncedAt, now - last < Self.requestedSyncInterval { return }
+        if let last = link.syncedAt, now - last < Self.requestedSyncInterval {
+            return
+        }
         sendDigest(to: peer)
     }
 
@@ -46,16 +50,21 @@ extension GossipMachine {
 
     // MARK: Comparing
 
-    func isListed(_ member: Member, _ cutoff: UInt64) -> Bool { member.status.isPresent || member.since >= cutoff }
+    func isListed(_ member: Member, _ cutoff: UInt64) -> Bool {
+        member.status.isPresent || member.since >= cutoff
+    }
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
             // The remote peer has an earlier purge cutoff, so it may still list members that this peer has purged. Reply with the local
             // digest. The remote peer then compares using the later cutoff, so the exchange of digests cannot go on forever.
-            if remote.low == digest, remote.high == secondDigest { return }
+            if remote.low == digest, remote.high == secondDigest {
+                return
+            }
             return send(.digest(tableDigest), to: peer, on: connection)
         }
-        var (low, high) = (digest, secondDigest)
+        var low = digest
+        var high = secondDigest
         if remote.cutoff > departedCutoff {
             for member in members.values where !isListed(member, remote.cutoff) {
                 low = low &- member.digestPart
@@ -63,35 +72,45 @@ extension GossipMachine {
             }
         }
         guard low != remote.low || high != remote.high else { return }
-        if members.count <= Self.batchMembersMax { return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection) }
+        if members.count <= Self.batchMembersMax {
+            return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection)
+        }
         send(.ranges(cutoff: remote.cutoff, sums: rangeSums(remote.cutoff)), to: peer, on: connection)
     }
 
     /// Returns a checksum for each ID range. The ranges are defined by the top bits of the IDs, which are random. O(members).
     private func rangeSums(_ cutoff: UInt64) -> [UInt64] {
         var sums = [UInt64](repeating: 0, count: Self.rangeCount)
-        for member in members.values where isListed(member, cutoff) { sums[range(of: member.record.id)] &+= member.digestPart }
+        for member in members.values where isListed(member, cutoff) {
+            sums[range(of: member.record.id)] &+= member.digestPart
+        }
         return sums
     }
 
-    private func range(of id: PeerID) -> Int { Int(truncatingIfNeeded: id.high >> 58) }
+    private func range(of id: PeerID) -> Int {
+        Int(truncatingIfNeeded: id.high >> 58)
+    }
 
     mutating func compare(_ remote: [UInt64], _ cutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
         guard remote.count == Self.rangeCount else { return }
         let local = rangeSums(max(cutoff, departedCutoff))
         let differing = local.indices.map { local[$0] != remote[$0] }
-        if differing.contains(true) { sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection) }
+        if differing.contains(true) {
+            sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection)
+        }
     }
 
     /// Sends summaries of the ranges that differ. Adjacent ranges share a message, up to `summaryEntriesMax` entries.
     mutating func sendSummaries(_ differing: [Bool], _ cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
-        var from: PeerID?, entries: [TableSummary.Entry] = []
+        var from: PeerID?
+        var entries: [TableSummary.Entry] = []
         var summaries: [TableSummary] = []
         func finish(through: PeerID) {
             if let start = from {
                 summaries.append(TableSummary(from: start, through: through, entries: entries, isComplete: true, cutoff: cutoff))
             }
-            (from, entries) = (nil, [])
+            from = nil
+            entries = []
         }
         var position = 0
         for range in 0..<Self.rangeCount {
@@ -99,7 +118,9 @@ extension GossipMachine {
             let end = PeerID(high: UInt64(range) << 58 | (1 << 58 - 1), low: .max)
             var rangeEntries: [TableSummary.Entry] = []
             while position < members.count, members.keys[position] <= end {
-                if isListed(members.values[position], cutoff) { rangeEntries.append(Self.entry(members.values[position])) }
+                if isListed(members.values[position], cutoff) {
+                    rangeEntries.append(Self.entry(members.values[position]))
+                }
                 position += 1
             }
             guard differing[range] else {
@@ -107,12 +128,18 @@ extension GossipMachine {
                 continue
             }
             let isFull = from != nil && entries.count + rangeEntries.count > Self.summaryEntriesMax
-            if isFull { finish(through: PeerID(high: start.high &- 1, low: .max)) }
-            if from == nil { from = start }
+            if isFull {
+                finish(through: PeerID(high: start.high &- 1, low: .max))
+            }
+            if from == nil {
+                from = start
+            }
             entries += rangeEntries
         }
         finish(through: PeerID(high: .max, low: .max))
-        for summary in summaries { send(.summary(summary), to: peer, on: connection) }
+        for summary in summaries {
+            send(.summary(summary), to: peer, on: connection)
+        }
     }
 
     private static func entry(_ member: Member) -> TableSummary.Entry {
@@ -120,8 +147,12 @@ extension GossipMachine {
     }
 
     private static func isNewer(_ one: TableSummary.Entry, than other: TableSummary.Entry) -> Bool {
-        if one.status == .left || other.status == .left { return one.status == .left && other.status != .left }
-        if one.incarnation != other.incarnation { return one.incarnation > other.incarnation }
+        if one.status == .left || other.status == .left {
+            return one.status == .left && other.status != .left
+        }
+        if one.incarnation != other.incarnation {
+            return one.incarnation > other.incarnation
+        }
         // Treat `suspect` as `alive`. Gossip already spreads suspicions, and comparing them here would make tables differ constantly.
         let rank = { (status: MemberStatus) in status.isPlaced ? 0 : status == .leaving ? 1 : 2 }
         return rank(one.status) > rank(other.status)
@@ -136,24 +167,37 @@ extension GossipMachine {
         for entry in remote.entries {
             if entry.id == me.id {
                 // Fetch this peer's own entry only if it has to be refuted.
-                if entry.status == .dead || entry.incarnation > me.incarnation { toFetch.append(me.id) }
+                if entry.status == .dead || entry.incarnation > me.incarnation {
+                    toFetch.append(me.id)
+                }
             } else if members[entry.id].map({ Self.isNewer(entry, than: Self.entry($0)) }) ?? true {
                 toFetch.append(entry.id)
             }
         }
         fetch(toFetch, from: peer, on: connection)
         guard remote.isComplete else { return }
-        if configuration.isObserver { return dropUnlisted(remote, cutoff) }
-        // Both lists are sorted by ID, so one pass is enough.
-        var index = members.position(of: remote.from), next = 0, offered: [TableSummary.Entry] = []
-        while index < members.count, members.keys[index] <= remote.through, offered.count < Self.summaryEntriesMax {
-            let member = members.values[index], local = Self.entry(member)
-            index += 1
-            while next < remote.entries.count, remote.entries[next].id < local.id { next += 1 }
-            let remoteEntry = next < remote.entries.count && remote.entries[next].id == local.id ? remote.entries[next] : nil
-            if isListed(member, cutoff), remoteEntry.map({ Self.isNewer(local, than: $0) }) ?? true { offered.append(local) }
+        if configuration.isObserver {
+            return dropUnlisted(remote, cutoff)
         }
-        if offered.isEmpty { return }
+        // Both lists are sorted by ID, so one pass is enough.
+        var index = members.position(of: remote.from)
+        var next = 0
+        var offered: [TableSummary.Entry] = []
+        while index < members.count, members.keys[index] <= remote.through, offered.count < Self.summaryEntriesMax {
+            let member = members.values[index]
+            let local = Self.entry(member)
+            index += 1
+            while next < remote.entries.count, remote.entries[next].id < local.id {
+                next += 1
+            }
+            let remoteEntry = next < remote.entries.count && remote.entries[next].id == local.id ? remote.entries[next] : nil
+            if isListed(member, cutoff), remoteEntry.map({ Self.isNewer(local, than: $0) }) ?? true {
+                offered.append(local)
+            }
+        }
+        if offered.isEmpty {
+            return
+        }
         let offer = TableSummary(from: remote.from, through: remote.through, entries: offered, isComplete: false, cutoff: cutoff)
         send(.summary(offer), to: peer, on: connection)
     }
@@ -166,7 +210,9 @@ extension GossipMachine {
         if let index = syncs.firstIndex(where: { $0.peer == peer }) {
             let known = syncs[index].remaining.count + syncs[index].requested.count
             syncs[index].remaining += ids.prefix(max(0, configuration.membersMax - known))
-            if syncs[index].requested.isEmpty { requestNextBatch(index, on: connection) }
+            if syncs[index].requested.isEmpty {
+                requestNextBatch(index, on: connection)
+            }
         } else if syncs.count < Self.sessionsMax {
             syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, lastProgressAt: now))
             requestNextBatch(syncs.count - 1, on: connection)
@@ -188,30 +234,43 @@ extension GossipMachine {
 
     /// Responds with as many of the requested entries as fit into a batch. The first entry always fits.
     mutating func answerFetch(of ids: [PeerID], from peer: PeerID, on connection: ConnectionID) {
-        var batch: [Member] = [], bytes = 0
+        var batch: [Member] = []
+        var bytes = 0
         for id in ids.prefix(Self.batchMembersMax) {
             guard let member = members[id] else { continue }
             bytes += member.record.encodedBytesBound + 32
-            if bytes > Self.batchBytesMax, !batch.isEmpty { break }
+            if bytes > Self.batchBytesMax, !batch.isEmpty {
+                break
+            }
             batch.append(member)
         }
         send(.sync(batch), to: peer, on: connection)
     }
 
     mutating func mergeSyncBatch(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
-        guard remote.count <= configuration.membersMax else { return trace(.messageTooLarge(from: peer, members: remote.count)) }
-        for member in remote { merge(member, .table(peer)) }
+        guard remote.count <= configuration.membersMax else {
+            return trace(.messageTooLarge(from: peer, members: remote.count))
+        }
+        for member in remote {
+            merge(member, .table(peer))
+        }
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].requested.filter { !received.contains($0) }
         // Missing entries may not have fit into the response, so request them again. Give up only if the response had none of the batch.
-        if missing.count < syncs[index].requested.count { syncs[index].remaining.insert(contentsOf: missing, at: 0) }
+        if missing.count < syncs[index].requested.count {
+            syncs[index].remaining.insert(contentsOf: missing, at: 0)
+        }
         syncs[index].requested = []
         requestNextBatch(index, on: connection)
     }
 
     /// Abandons the syncs on a closed connection, because their responses will never arrive.
-    mutating func dropSyncs(on connection: ConnectionID) { syncs.removeAll { $0.connection == connection } }
+    mutating func dropSyncs(on connection: ConnectionID) {
+        syncs.removeAll { $0.connection == connection }
+    }
 
-    mutating func dropOldSyncs() { syncs.removeAll { now - $0.lastProgressAt > Self.syncTimeout } }
+    mutating func dropOldSyncs() {
+        syncs.removeAll { now - $0.lastProgressAt > Self.syncTimeout }
+    }
 }

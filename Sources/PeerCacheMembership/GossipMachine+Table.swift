@@ -13,10 +13,16 @@ extension GossipMachine {
             deathCount += 1
             deaths[id] = deathCount
         }
-        if old?.status == .dead, member.status.isPlaced { deaths[id] = nil }
-        if old?.status.isPlaced == true, member.status == .leaving || member.status == .left { leftCount += 1 }
+        if old?.status == .dead, member.status.isPlaced {
+            deaths[id] = nil
+        }
+        if old?.status.isPlaced == true, member.status == .leaving || member.status == .left {
+            leftCount += 1
+        }
         endObsoleteSuspicion(of: member)
-        if member.status.isPresent, old?.cause == .replaced { noteConflict(of: member.record, with: nil) }
+        if member.status.isPresent, old?.cause == .replaced {
+            noteConflict(of: member.record, with: nil)
+        }
         if let old, old.status.isPresent == member.status.isPresent {
             if old.record.address != member.record.address {
                 seedsChanged = true
@@ -29,9 +35,13 @@ extension GossipMachine {
             startLink(to: id)
         } else {
             seedsChanged = true
-            if originTags[id.originTag] == id { originTags[id.originTag] = nil }
+            if originTags[id.originTag] == id {
+                originTags[id.originTag] = nil
+            }
             dropLink(to: id)
-            if member.status == .dead { retrySoon() }
+            if member.status == .dead {
+                retrySoon()
+            }
         }
         updateCrashVote(of: member)
         notifyReturningMember(on: member, over: old)
@@ -41,9 +51,13 @@ extension GossipMachine {
     private mutating func endObsoleteSuspicion(of member: Member) {
         let id = member.record.id
         guard let suspicion = links[id]?.suspicion else { return }
-        if member.status.isPresent, member.record.incarnation <= suspicion.incarnation { return }
+        if member.status.isPresent, member.record.incarnation <= suspicion.incarnation {
+            return
+        }
         links.change(id) { $0.suspicion = nil }
-        if member.status.isPresent, suspicion.isAddressReused { noteConflict(of: member.record, with: suspicion.successor) }
+        if member.status.isPresent, suspicion.isAddressReused {
+            noteConflict(of: member.record, with: suspicion.successor)
+        }
     }
 
     /// Tells a member that has returned from `dead` that it was declared dead, because the member may not know. For example, a paused
@@ -61,9 +75,15 @@ extension GossipMachine {
     /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.
     private mutating func updateCounts(_ member: Member?, _ change: Int) {
         guard let member else { return }
-        if member.status.isPlaced { placedCount += change }
-        if member.status == .suspect { suspectCount += change }
-        if !member.status.isPresent { departedCount += change }
+        if member.status.isPlaced {
+            placedCount += change
+        }
+        if member.status == .suspect {
+            suspectCount += change
+        }
+        if !member.status.isPresent {
+            departedCount += change
+        }
         digest = change > 0 ? digest &+ member.digestPart : digest &- member.digestPart
         secondDigest = change > 0 ? secondDigest &+ member.secondDigestPart : secondDigest &- member.secondDigestPart
     }
@@ -72,22 +92,36 @@ extension GossipMachine {
         guard member.status.isPresent || old?.status.isPresent == true else { return }  // Changes to departed members produce no events.
         let id = member.record.id
         switch old?.status {
-        case nil: emit(.joined(member.record))
-        case .dead: emit(.returned(member.record))
-        default: if let old, member.status.isPresent, !old.record.hasSameContents(as: member.record) { emit(.updated(member.record)) }
+        case nil:
+            emit(.joined(member.record))
+        case .dead:
+            emit(.returned(member.record))
+        default:
+            if let old, member.status.isPresent, !old.record.hasSameContents(as: member.record) {
+                emit(.updated(member.record))
+            }
         }
         guard old?.status != member.status else { return }
         switch member.status {
-        case .alive: if old?.status == .suspect { emit(.refuted(id)) }
-        case .suspect: emit(.suspected(id))
-        case .leaving: emit(.leaving(id))
-        case .left: emit(.left(id))
-        case .dead: emit(.dead(id, cause: member.cause ?? .silent))
+        case .alive:
+            if old?.status == .suspect {
+                emit(.refuted(id))
+            }
+        case .suspect:
+            emit(.suspected(id))
+        case .leaving:
+            emit(.leaving(id))
+        case .left:
+            emit(.left(id))
+        case .dead:
+            emit(.dead(id, cause: member.cause ?? .silent))
         }
     }
 
     mutating func setOwnStatus(_ status: MemberStatus, withRecord: Bool) {
-        if configuration.isObserver { return }
+        if configuration.isObserver {
+            return
+        }
         let old = members[me.id]
         let member = Member(me, status: status, since: status == .left ? now.hlc : 0)
         members[me.id] = member
@@ -106,7 +140,11 @@ extension GossipMachine {
         guard tableChanged else { return }
         version += 1
         let limit = max(configuration.departedMax, 4 * presentCount)
-        if departedCount > limit { for member in departed().prefix(departedCount - limit) { purge(member) } }
+        if departedCount > limit {
+            for member in departed().prefix(departedCount - limit) {
+                purge(member)
+            }
+        }
         tableChanged = false
         if digest != announcedDigest {
             announcedDigest = digest
@@ -122,7 +160,9 @@ extension GossipMachine {
 
     /// Returns the member that departed first. This avoids the sort in ``departed()``, because it runs on every join if the table is full.
     func oldestDeparted() -> Member? {
-        if departedCount == 0 { return nil }
+        if departedCount == 0 {
+            return nil
+        }
         let departed = members.keys.indices.lazy.filter { !members.values[$0].status.isPresent && members.keys[$0] != me.id }
         return departed.min { members.values[$0].since < members.values[$1].since }.map { members.values[$0] }
     }
@@ -149,6 +189,8 @@ extension GossipMachine {
         let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff
-        for member in departed() where member.since < cutoff { purge(member) }
+        for member in departed() where member.since < cutoff {
+            purge(member)
+        }
     }
 }

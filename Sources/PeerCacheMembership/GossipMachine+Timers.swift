@@ -8,19 +8,37 @@ extension GossipMachine {
 
     func earliestDeadline() -> Instant? {
         var earliest = Int64.max
-        for time in [probeAt, probeStepAt, gossipAt, flushAt, secondFlushAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
-        for time in [resolveAt, retryAt, syncAt, seedsAt] { if let time { earliest = min(earliest, time.nanoseconds) } }
-        if let time = timers.earliest { earliest = min(earliest, time) }
+        for time in [probeAt, probeStepAt, gossipAt, flushAt, secondFlushAt] {
+            if let time {
+                earliest = min(earliest, time.nanoseconds)
+            }
+        }
+        for time in [resolveAt, retryAt, syncAt, seedsAt] {
+            if let time {
+                earliest = min(earliest, time.nanoseconds)
+            }
+        }
+        if let time = timers.earliest {
+            earliest = min(earliest, time)
+        }
         return earliest == .max ? nil : Instant(nanoseconds: earliest)
     }
 
-    private func isDue(_ time: Instant?) -> Bool { time.map { $0 <= now } ?? false }
+    private func isDue(_ time: Instant?) -> Bool {
+        time.map { $0 <= now } ?? false
+    }
 
     /// Runs all timers that are due. Called for every input, not only for `Input.tick`.
     mutating func runTimers() {
-        if isDue(resolveAt) { resolve() }
-        if isDue(retryAt) { retryDeadMember() }
-        if isDue(syncAt) { syncWithRandomMember() }
+        if isDue(resolveAt) {
+            resolve()
+        }
+        if isDue(retryAt) {
+            retryDeadMember()
+        }
+        if isDue(syncAt) {
+            syncWithRandomMember()
+        }
         if isDue(seedsAt) {
             seedsAt = nil
             refreshSeeds()
@@ -30,25 +48,40 @@ extension GossipMachine {
             guard let task = timers.popDue(at: now.nanoseconds) else { break }
             run(task)
         }
-        if isDue(probeStepAt) { stepProbe() }
-        if isDue(probeAt) { startPeriod() }
+        if isDue(probeStepAt) {
+            stepProbe()
+        }
+        if isDue(probeAt) {
+            startPeriod()
+        }
     }
 
     private mutating func run(_ task: TimerAction) {
         switch task {
-        case .suspicion(let peer, let generation): suspicionTimedOut(peer, generation)
-        case .periodicChallenge(let peer, let generation): sendPeriodicChallenge(peer, generation)
-        case .finalChallenge(let peer, let generation): sendFinalChallenge(peer, generation)
-        case .dial(let peer): dialIsDue(peer)
-        case .dialOverdue(let id): dialFailed(id, .timedOut)  // An unreported dial must not count against `dialsMax` forever.
-        case .relayNack(let sequence): sendNack(sequence)
-        case .relayExpiry(let sequence): relays[sequence] = nil
-        case .crashVoteDial(let peer, let generation): dialForCrashVote(peer, generation)
-        case .crashVoteExpiry(let peer, let generation): expireCrashVote(peer, generation)
+        case .suspicion(let peer, let generation):
+            suspicionTimedOut(peer, generation)
+        case .periodicChallenge(let peer, let generation):
+            sendPeriodicChallenge(peer, generation)
+        case .finalChallenge(let peer, let generation):
+            sendFinalChallenge(peer, generation)
+        case .dial(let peer):
+            dialIsDue(peer)
+        case .dialOverdue(let id):
+            dialFailed(id, .timedOut)  // An unreported dial must not count against `dialsMax` forever.
+        case .relayNack(let sequence):
+            sendNack(sequence)
+        case .relayExpiry(let sequence):
+            relays[sequence] = nil
+        case .crashVoteDial(let peer, let generation):
+            dialForCrashVote(peer, generation)
+        case .crashVoteExpiry(let peer, let generation):
+            expireCrashVote(peer, generation)
         }
     }
 
-    mutating func schedule(_ duration: Duration, _ task: TimerAction) { timers.add(task, at: (now + duration).nanoseconds) }
+    mutating func schedule(_ duration: Duration, _ task: TimerAction) {
+        timers.add(task, at: (now + duration).nanoseconds)
+    }
 
     mutating func nextGeneration() -> UInt64 {
         generation &+= 1
@@ -56,9 +89,13 @@ extension GossipMachine {
     }
 
     /// Lengthens a timeout when this peer is unhealthy, so that an overloaded peer does not suspect healthy members.
-    func scaled(_ duration: Duration) -> Duration { duration * (1 + healthScore) }
+    func scaled(_ duration: Duration) -> Duration {
+        duration * (1 + healthScore)
+    }
 
-    mutating func changeHealth(by change: Int) { healthScore = max(0, min(7, healthScore + change)) }
+    mutating func changeHealth(by change: Int) {
+        healthScore = max(0, min(7, healthScore + change))
+    }
 
     /// Extends all timeouts after this process was paused or overloaded. Otherwise, this peer would blame other members for its own delay.
     mutating func handleLocalPause(for lateness: Duration) {
@@ -78,19 +115,25 @@ extension GossipMachine {
                 link.open[index].lastReceivedAt = min(now, link.open[index].lastReceivedAt + lateness)
                 link.open[index].unansweredPingAt = link.open[index].unansweredPingAt.map { min(now, $0 + lateness) }
             }
-            if let started = link.suspicion?.startedAt { link.suspicion?.startedAt = started + lateness }
+            if let started = link.suspicion?.startedAt {
+                link.suspicion?.startedAt = started + lateness
+            }
         }
         delayCrashVotes(by: lateness)
         votingResumesAt = now + .seconds(1)
         guard lateness > .seconds(2) else { return }
         suspicionsResumeAt = now + .seconds(1)
-        if let peer = randomMembers(1).first { sendDigest(to: peer) }
+        if let peer = randomMembers(1).first {
+            sendDigest(to: peer)
+        }
     }
 
     // MARK: Periodic maintenance
 
     mutating func runMaintenance() {
-        if configuration.isObserver { return dropOldSyncs() }
+        if configuration.isObserver {
+            return dropOldSyncs()
+        }
         advanceCutoff()
         refreshWatched()
         if idleCheckAt.map({ $0 <= now }) ?? true {
@@ -111,22 +154,29 @@ extension GossipMachine {
         let others = placedCount - (stage == .leaving ? 0 : 1)
         if historyAt.map({ $0 <= now }) ?? true {
             historyAt = now + Self.historyEvery
-            if placedHistory.count >= Self.historyMax { placedHistory.removeFirst() }
+            if placedHistory.count >= Self.historyMax {
+                placedHistory.removeFirst()
+            }
             placedHistory.append(MemberCountSample(others: others, deaths: deathCount, left: leftCount))
             let oldest = placedHistory[0].deaths
             deaths.removeAll { _, number in number <= oldest }
         }
         guard let peak = placedHistory.max(by: { $0.others < $1.others }) else { return }
         let alive = others - suspectCount + leftCount - peak.left
-        func isMajority(_ lost: Int) -> Bool { 2 * lost > peak.others && alive < lost }
+        func isMajority(_ lost: Int) -> Bool {
+            2 * lost > peak.others && alive < lost
+        }
         var isIsolatedNow = isMajority(suspectCount + deaths.values.count { $0 > peak.deaths })
         if isIsolatedNow {
             isIsolatedNow = isMajority(
                 members.values.withoutSuccessor.count { member in
                     member.status == .suspect || deaths[member.record.id].map { $0 > peak.deaths } ?? false
-                })
+                }
+            )
         }
-        if isIsolatedNow, !isIsolated { emit(.isolated) }
+        if isIsolatedNow, !isIsolated {
+            emit(.isolated)
+        }
         isIsolated = isIsolatedNow
     }
 

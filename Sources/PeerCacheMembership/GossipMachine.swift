@@ -136,7 +136,9 @@ package struct GossipMachine: Sendable {
     ///   - seed: The source of all randomness. The same seed and inputs produce the same effects.
     /// - Throws: `OwnRecordError` if the record has a ``MemberRecord/problem``.
     package init(_ configuration: GossipConfiguration, me: MemberRecord, seed: UInt64) throws(OwnRecordError) {
-        if let problem = me.problem { throw OwnRecordError(problem: problem) }
+        if let problem = me.problem {
+            throw OwnRecordError(problem: problem)
+        }
         self.configuration = configuration
         self.me = me
         random = SplitMix64(seed: seed)
@@ -162,21 +164,37 @@ package struct GossipMachine: Sendable {
         defer { swap(&self.effects, &effects) }
         if stage == .stopped {
             // Close any connection that completes its handshake after the machine has stopped.
-            if case .connection(let id, .established) = input { self.effects.append(.close(id, .leaving)) }
+            if case .connection(let id, .established) = input {
+                self.effects.append(.close(id, .leaving))
+            }
             return
         }
         beginInput(at: now)
         switch input {
-        case .message(let message, let peer, let connection): receive(message, from: peer, on: connection)
-        case .connection(let id, .established(let record)): handleEstablished(id, record)
-        case .connection(let id, let outcome): if dials.contains(id) { dialFailed(id, outcome) } else { handleClosed(id, outcome) }
-        case .observer(let observer, let message, let connection): answer(message, of: observer, on: connection)
-        case .clockSkew(let address): handleForeignAddress(at: address, .clock)
-        case .outdatedPeer(let address): handleForeignAddress(at: address, .outdated)
-        case .discovered(let addresses, let failed): discovered(addresses, failed: failed)
-        case .nameUnknown: handleUnknownHostNames()
-        case .command(let command): perform(command)
-        case .tick: break
+        case .message(let message, let peer, let connection):
+            receive(message, from: peer, on: connection)
+        case .connection(let id, .established(let record)):
+            handleEstablished(id, record)
+        case .connection(let id, let outcome):
+            if dials.contains(id) {
+                dialFailed(id, outcome)
+            } else {
+                handleClosed(id, outcome)
+            }
+        case .observer(let observer, let message, let connection):
+            answer(message, of: observer, on: connection)
+        case .clockSkew(let address):
+            handleForeignAddress(at: address, .clock)
+        case .outdatedPeer(let address):
+            handleForeignAddress(at: address, .outdated)
+        case .discovered(let addresses, let failed):
+            discovered(addresses, failed: failed)
+        case .nameUnknown:
+            handleUnknownHostNames()
+        case .command(let command):
+            perform(command)
+        case .tick:
+            break
         }
         finishInput()
     }
@@ -187,14 +205,19 @@ package struct GossipMachine: Sendable {
             probeAt = now + random.duration(upTo: configuration.period)
             syncAt = now + random.jittered(configuration.syncEvery)
         }
-        if let nextDeadline, now - nextDeadline > configuration.pauseThreshold { handleLocalPause(for: now - nextDeadline) }
+        if let nextDeadline, now - nextDeadline > configuration.pauseThreshold {
+            handleLocalPause(for: now - nextDeadline)
+        }
     }
 
     private mutating func finishInput() {
         // A pass can create more work that is due at once, such as a dial for a message that it sent. Two or three passes suffice.
         for _ in 0..<Self.passesPerInput {
             runTimers()
-            if stage == .stopped { return nextDeadline = nil }
+            if stage == .stopped {
+                nextDeadline = nil
+                return
+            }
             commitTableChanges()
             sendDueUpdates()
             nextDeadline = earliestDeadline()
@@ -203,7 +226,9 @@ package struct GossipMachine: Sendable {
     }
 
     /// Returns the current member table. O(1), because the storage is shared.
-    package func snapshot() -> MembershipView { MembershipView(me: me.id, members: members.values, version: version, digest: digest) }
+    package func snapshot() -> MembershipView {
+        MembershipView(me: me.id, members: members.values, version: version, digest: digest)
+    }
 
     /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.
     package var isQuiescent: Bool {
@@ -211,11 +236,19 @@ package struct GossipMachine: Sendable {
     }
 
     /// Converts the transport's number for an accepted connection into an ID by setting the top bit. `number` must be below 2^63.
-    package static func inbound(_ number: UInt64) -> ConnectionID { number | 1 << 63 }
+    package static func inbound(_ number: UInt64) -> ConnectionID {
+        number | 1 << 63
+    }
 
-    package static func isInbound(_ connection: ConnectionID) -> Bool { connection >> 63 == 1 }
+    package static func isInbound(_ connection: ConnectionID) -> Bool {
+        connection >> 63 == 1
+    }
 
-    mutating func emit(_ event: MembershipEvent) { effects.append(.event(event)) }
+    mutating func emit(_ event: MembershipEvent) {
+        effects.append(.event(event))
+    }
 
-    mutating func trace(_ trace: GossipTrace) { effects.append(.trace(trace)) }
+    mutating func trace(_ trace: GossipTrace) {
+        effects.append(.trace(trace))
+    }
 }

@@ -41,6 +41,7 @@ package struct Accusation: Hashable, Sendable {
         /// The member responded to the sender, so the crash vote is cancelled.
         case objection
     }
+
     package var step: Step
     package var subject: PeerID
     /// The subject's incarnation. The receiver ignores the message if it knows a higher one.
@@ -81,6 +82,7 @@ package struct TableSummary: Hashable, Sendable {
             self.status = status
         }
     }
+
     package var from: PeerID
     /// The inclusive upper bound of the range.
     package var through: PeerID

@@ -1,7 +1,12 @@
 internal import PeerCacheCore
 
 extension GossipMachine {
-    enum Stage: Sendable { case idle, joined, leaving, stopped }
+    enum Stage: Sendable {
+        case idle
+        case joined
+        case leaving
+        case stopped
+    }
 
     /// This peer's local state for another member. It is kept while the member is present or has an open connection.
     struct Link: Sendable {
@@ -12,6 +17,7 @@ extension GossipMachine {
             /// When the oldest unanswered ping was sent. Any frame that arrives on this connection counts as an answer.
             var unansweredPingAt: Instant?
         }
+
         /// The open connections, oldest first. There are at most `Link.openMax`.
         var open: [Connection] = []
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
@@ -48,6 +54,7 @@ extension GossipMachine {
             /// The final challenges are being sent. `deathReport` is set if another peer has already declared the member dead.
             case verifying(deathReport: Member?)
         }
+
         var phase = Phase.running
         var incarnation: UInt32
         var startedAt: Instant
@@ -70,7 +77,9 @@ extension GossipMachine {
 
         /// Whether a different peer was found at the member's address, either by this peer or by the peer that reported the member dead.
         var isAddressReused: Bool {
-            if case .verifying(let report?) = phase { return report.cause == .replaced }
+            if case .verifying(let report?) = phase {
+                return report.cause == .replaced
+            }
             return successor != nil
         }
     }
@@ -104,7 +113,8 @@ extension GossipMachine {
             case additional(PeerID)
             /// Collects evidence for a crash vote.
             case crashVote(PeerID)
-            case candidate, deadMember
+            case candidate
+            case deadMember
             /// Checks a process that may have this peer's origin tag.
             case duplicate
             /// Checks a new member's advertised address. The connection itself is not needed.
@@ -112,11 +122,14 @@ extension GossipMachine {
 
             var member: PeerID? {
                 switch self {
-                case .member(let peer), .additional(let peer), .crashVote(let peer), .dialBack(let peer): peer
-                case .candidate, .deadMember, .duplicate: nil
+                case .member(let peer), .additional(let peer), .crashVote(let peer), .dialBack(let peer):
+                    peer
+                case .candidate, .deadMember, .duplicate:
+                    nil
                 }
             }
         }
+
         var address: PeerAddress
         var target: Target
         var startedAt: Instant

@@ -19,10 +19,13 @@ package enum IntegerLogarithm {
     }
 
     /// Returns log10 of `number` in units of 2^-16.
-    package static func base10(_ number: Int) -> Int { base2(number) * 19_728 / 65_536 }  // log10(2) = 19,728 / 65,536
+    package static func base10(_ number: Int) -> Int {
+        base2(number) * 19_728 / 65_536
+    }  // log10(2) = 19,728 / 65,536
 
     package static func base10RoundedUp(_ number: Int) -> Int {
-        var power = 1, result = 0
+        var power = 1
+        var result = 0
         while power < number, result < 18 {
             power *= 10
             result += 1

@@ -38,7 +38,11 @@ package struct MemberRecord: Hashable, Sendable {
 
 /// The status of a member in the table.
 package enum MemberStatus: UInt8, Sendable, Hashable {
-    case alive, suspect, leaving, left, dead
+    case alive
+    case suspect
+    case leaving
+    case left
+    case dead
 
     /// Whether the member is part of the placement, and so can hold slots.
     package var isPlaced: Bool { self == .alive || self == .suspect }
@@ -79,7 +83,9 @@ extension Collection<Member> {
     /// The members that have not been replaced by another live member at the same address, as happens after a restart. O(members).
     package var withoutSuccessor: [Member] {
         var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
-        for member in self where member.status == .alive { liveMemberByAddress[member.record.address] = member.record.id }
+        for member in self where member.status == .alive {
+            liveMemberByAddress[member.record.address] = member.record.id
+        }
         return filter { member in liveMemberByAddress[member.record.address].map { $0 == member.record.id } ?? true }
     }
 }

@@ -31,12 +31,24 @@ extension MemberRecord {
 
     /// The record's first problem, or `nil` if it is valid. Check it before setting a record, because other peers reject invalid records.
     package var problem: RecordProblem? {
-        if id == .none || incarnation == 0 { return .identity }
-        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > 255 { return .address }
-        if max(name.utf8.count, zone.utf8.count, region.utf8.count) > Self.labelBytesMax { return .label }
-        if metadata.count > Self.metadataBytesMax { return .metadata }
-        if weight > Self.weightMax { return .weight }
-        if versionLow > versionHigh { return .versions }
+        if id == .none || incarnation == 0 {
+            return .identity
+        }
+        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > 255 {
+            return .address
+        }
+        if max(name.utf8.count, zone.utf8.count, region.utf8.count) > Self.labelBytesMax {
+            return .label
+        }
+        if metadata.count > Self.metadataBytesMax {
+            return .metadata
+        }
+        if weight > Self.weightMax {
+            return .weight
+        }
+        if versionLow > versionHigh {
+            return .versions
+        }
         return encodedBytesBound > Self.encodedBytesMax ? .size : nil
     }
 }

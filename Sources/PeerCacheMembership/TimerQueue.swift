@@ -9,8 +9,13 @@ struct TimerQueue<Task: Sendable>: Sendable {
         var order: UInt64
         var task: Task
 
-        static func < (left: Timer, right: Timer) -> Bool { (left.deadline, left.order) < (right.deadline, right.order) }
-        static func == (left: Timer, right: Timer) -> Bool { left.order == right.order }
+        static func < (left: Timer, right: Timer) -> Bool {
+            (left.deadline, left.order) < (right.deadline, right.order)
+        }
+
+        static func == (left: Timer, right: Timer) -> Bool {
+            left.order == right.order
+        }
     }
 
     private var heap = Heap<Timer>()
@@ -33,6 +38,7 @@ struct TimerQueue<Task: Sendable>: Sendable {
             heap.unordered.map { timer in
                 let (deadline, overflow) = timer.deadline.addingReportingOverflow(nanoseconds)
                 return Timer(deadline: overflow ? .max : deadline, order: timer.order, task: timer.task)
-            })
+            }
+        )
     }
 }

@@ -11,15 +11,25 @@ enum WatchSets {
     /// zone. That limit is exceeded only if the next `window` members do not include enough other candidates.
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
         let others = members.count - 1
-        guard others > count else { return (1..<max(1, members.count)).map { (index + $0) % members.count } }
-        var chosen: [Int] = [], skipped: [Int] = []
+        guard others > count else {
+            return (1..<max(1, members.count)).map { (index + $0) % members.count }
+        }
+        var chosen: [Int] = []
+        var skipped: [Int] = []
         let half = count / 2
         for step in 1...min(window, others) {
-            if chosen.count == count { break }
-            let candidate = (index + step) % members.count, record = members[candidate]
+            if chosen.count == count {
+                break
+            }
+            let candidate = (index + step) % members.count
+            let record = members[candidate]
             let sameHost = chosen.count { members[$0].address.host == record.address.host }
             let sameZone = record.zone.isEmpty ? 0 : chosen.count { members[$0].zone == record.zone }
-            if sameHost >= half || sameZone >= half { skipped.append(candidate) } else { chosen.append(candidate) }
+            if sameHost >= half || sameZone >= half {
+                skipped.append(candidate)
+            } else {
+                chosen.append(candidate)
+            }
         }
         chosen += skipped.prefix(count - chosen.count)
         return chosen
@@ -34,7 +44,9 @@ extension GossipMachine {
         guard let subject = members[peer] else { return [] }
         var records = placedRecords
         let index = records.firstIndex { $0.id >= peer } ?? records.count
-        if index == records.count || records[index].id != peer { records.insert(subject.record, at: index) }
+        if index == records.count || records[index].id != peer {
+            records.insert(subject.record, at: index)
+        }
         return WatchSets.watchers(of: index, among: records, count: configuration.watchers).map { records[$0].id }
     }
 
@@ -50,8 +62,12 @@ extension GossipMachine {
 
     /// Whether to stay connected to the member even when there is nothing to send.
     func keepsConnection(to peer: PeerID) -> Bool {
-        if configuration.isObserver { return false }
-        if presentCount <= configuration.fullMeshMax { return true }
+        if configuration.isObserver {
+            return false
+        }
+        if presentCount <= configuration.fullMeshMax {
+            return true
+        }
         return watched.contains(peer) || watchingMe.contains(peer)
     }
 
@@ -61,6 +77,8 @@ extension GossipMachine {
         watchedVersion = version
         watched = watchedByMe()
         watchingMe = watchers(of: me.id)
-        for peer in watched + watchingMe where links[peer]?.open.isEmpty == true { dialSoon(peer) }
+        for peer in watched + watchingMe where links[peer]?.open.isEmpty == true {
+            dialSoon(peer)
+        }
     }
 }

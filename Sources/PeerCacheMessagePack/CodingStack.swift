@@ -20,8 +20,12 @@ package enum CodingStack {
 
     /// Calls `encode` on a stack that is large enough for the value. `encode` is told whether the value's depth has already been checked.
     package static func encoding<Output>(_ value: some Encodable, _ encode: (_ isDepthChecked: Bool) throws -> Output) throws -> Output {
-        guard let levelsMax else { return try encode(false) }
-        do { try Nesting.check(value, containersMax: levelsMax) } catch is NestedTooDeep {
+        guard let levelsMax else {
+            return try encode(false)
+        }
+        do {
+            try Nesting.check(value, containersMax: levelsMax)
+        } catch is NestedTooDeep {
             return try onLargeStack { try encode(false) }
         }
         return try encode(true)
@@ -29,7 +33,9 @@ package enum CodingStack {
 
     /// Calls `decode` on a stack that is large enough for `depth` levels. The depth is only evaluated on threads with a small stack.
     package static func decoding<Output>(depth: @autoclosure () -> Int, _ decode: () throws -> Output) throws -> Output {
-        guard let levelsMax, depth() > levelsMax else { return try decode() }
+        guard let levelsMax, depth() > levelsMax else {
+            return try decode()
+        }
         return try onLargeStack(decode)
     }
 

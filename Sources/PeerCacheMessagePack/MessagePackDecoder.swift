@@ -12,7 +12,10 @@ final class MessagePackDecoder: Decoder {
     private let key: (any CodingKey)?
 
     private init(_ source: MessagePackSource, at offset: Int, parent: MessagePackDecoder?, key: (any CodingKey)?) {
-        (self.source, self.offset, self.parent, self.key) = (source, offset, parent, key)
+        self.source = source
+        self.offset = offset
+        self.parent = parent
+        self.key = key
     }
 
     static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
@@ -29,11 +32,15 @@ final class MessagePackDecoder: Decoder {
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
         let (item, next) = try item()
-        guard case .array(let count) = item else { throw mismatch([Any].self, item) }
+        guard case .array(let count) = item else {
+            throw mismatch([Any].self, item)
+        }
         return MessagePackElements(decoder: self, count: count, offset: next)
     }
 
-    func singleValueContainer() -> any SingleValueDecodingContainer { self }
+    func singleValueContainer() -> any SingleValueDecodingContainer {
+        self
+    }
 
     fileprivate func child(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
         MessagePackDecoder(source, at: offset, parent: self, key: key)
@@ -41,12 +48,18 @@ final class MessagePackDecoder: Decoder {
 
     // MARK: Values
 
-    fileprivate func item() throws -> (item: MessagePackSource.Item, next: Int) { try read { try source.item(at: offset) } }
+    fileprivate func item() throws -> (item: MessagePackSource.Item, next: Int) {
+        try read { try source.item(at: offset) }
+    }
 
-    fileprivate func read<Output>(_ body: () throws -> Output) throws -> Output { try Self.read(path: codingPath, body) }
+    fileprivate func read<Output>(_ body: () throws -> Output) throws -> Output {
+        try Self.read(path: codingPath, body)
+    }
 
     private static func read<Output>(path: @autoclosure () -> [any CodingKey], _ body: () throws -> Output) throws -> Output {
-        do { return try body() } catch let error as MessagePackSource.Malformed {
+        do {
+            return try body()
+        } catch let error as MessagePackSource.Malformed {
             let text = "The data is not a single MessagePack value of at most \(Nesting.containersMax) levels. See byte \(error.offset)."
             throw DecodingError.dataCorrupted(.init(codingPath: path(), debugDescription: text))
         }
@@ -54,22 +67,32 @@ final class MessagePackDecoder: Decoder {
 
     private func entries() throws -> MessagePackEntries {
         var (item, next) = try item()
-        guard case .map(let count) = item else { throw mismatch([String: Any].self, item) }
+        guard case .map(let count) = item else {
+            throw mismatch([String: Any].self, item)
+        }
         var entries = MessagePackEntries()
         for _ in 0..<count {
             let (key, value) = try read { try source.item(at: next) }
             // Other encoders may write keys that are not strings. Skip those, because a `CodingKey` cannot refer to them.
-            if case .text(let name) = key { entries.add(name, value, source) }
+            if case .text(let name) = key {
+                entries.add(name, value, source)
+            }
             next = try read { try source.end(of: source.end(of: next)) }
         }
         return entries
     }
 
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        if type == Data.self, let data = try binary().map({ Data($0) }) as? Value { return data }
-        if type == [UInt8].self, let bytes = try binary().map({ Array($0) }) as? Value { return bytes }
+        if type == Data.self, let data = try binary().map({ Data($0) }) as? Value {
+            return data
+        }
+        if type == [UInt8].self, let bytes = try binary().map({ Array($0) }) as? Value {
+            return bytes
+        }
         if type == URL.self, case .text(let range) = try item().item {
-            guard let url = source.text(range).flatMap({ URL(string: $0) }) as? Value else { throw corrupted("not a URL") }
+            guard let url = source.text(range).flatMap({ URL(string: $0) }) as? Value else {
+                throw corrupted("not a URL")
+            }
             return url
         }
         return try Value(from: self)
@@ -77,60 +100,103 @@ final class MessagePackDecoder: Decoder {
 
     /// Returns the bytes of a binary item. Returns nil for any other item, including an array of numbers that represent bytes.
     private func binary() throws -> ArraySlice<UInt8>? {
-        if case .binary(let range) = try item().item { source.binary(range) } else { nil }
+        if case .binary(let range) = try item().item {
+            source.binary(range)
+        } else {
+            nil
+        }
     }
 
     fileprivate func integer<Number: FixedWidthInteger>(_ type: Number.Type) throws -> Number {
         let item = try item().item
         let number: Number? =
             switch item {
-            case .unsigned(let value): Number(exactly: value)
-            case .negative(let value): Number(exactly: value)
-            case .float(let value): Number(exactly: value)
-            case .double(let value): Number(exactly: value)
-            default: throw mismatch(type, item)
+            case .unsigned(let value):
+                Number(exactly: value)
+            case .negative(let value):
+                Number(exactly: value)
+            case .float(let value):
+                Number(exactly: value)
+            case .double(let value):
+                Number(exactly: value)
+            default:
+                throw mismatch(type, item)
             }
-        guard let number else { throw corrupted("a number does not fit into \(type)") }
+        guard let number else {
+            throw corrupted("a number does not fit into \(type)")
+        }
         return number
     }
 
     fileprivate func floating(_ type: Any.Type) throws -> Double {
         switch try item().item {
-        case .unsigned(let value): Double(value)
-        case .negative(let value): Double(value)
-        case .float(let value): Double(value)
-        case .double(let value): value
-        case let item: throw mismatch(type, item)
+        case .unsigned(let value):
+            Double(value)
+        case .negative(let value):
+            Double(value)
+        case .float(let value):
+            Double(value)
+        case .double(let value):
+            value
+        case let item:
+            throw mismatch(type, item)
         }
     }
 
     // MARK: Errors
 
-    fileprivate func corrupted(_ text: String) -> DecodingError { .dataCorrupted(.init(codingPath: codingPath, debugDescription: text)) }
+    fileprivate func corrupted(_ text: String) -> DecodingError {
+        .dataCorrupted(.init(codingPath: codingPath, debugDescription: text))
+    }
 
     fileprivate func mismatch(_ type: Any.Type, _ item: MessagePackSource.Item) -> DecodingError {
         let context = DecodingError.Context(codingPath: codingPath, debugDescription: "expected \(type), found \(item)")
-        if case .null = item { return .valueNotFound(type, context) }
+        if case .null = item {
+            return .valueNotFound(type, context)
+        }
         return .typeMismatch(type, context)
     }
 }
 
 extension MessagePackDecoder: SingleValueDecodingContainer {
-    func decodeNil() -> Bool { if case .null? = try? item().item { true } else { false } }
+    func decodeNil() -> Bool {
+        if case .null? = try? item().item {
+            true
+        } else {
+            false
+        }
+    }
+
     func decode(_ type: Bool.Type) throws -> Bool {
         let item = try item().item
-        guard case .bool(let value) = item else { throw mismatch(type, item) }
+        guard case .bool(let value) = item else {
+            throw mismatch(type, item)
+        }
         return value
     }
+
     func decode(_ type: String.Type) throws -> String {
         let item = try item().item
-        guard case .text(let range) = item else { throw mismatch(type, item) }
-        guard let text = source.text(range) else { throw corrupted("text is not UTF-8") }
+        guard case .text(let range) = item else {
+            throw mismatch(type, item)
+        }
+        guard let text = source.text(range) else {
+            throw corrupted("text is not UTF-8")
+        }
         return text
     }
-    func decode(_ type: Double.Type) throws -> Double { try floating(type) }
-    func decode(_ type: Float.Type) throws -> Float { Float(try floating(type)) }
-    func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number { try integer(type) }
+
+    func decode(_ type: Double.Type) throws -> Double {
+        try floating(type)
+    }
+
+    func decode(_ type: Float.Type) throws -> Float {
+        Float(try floating(type))
+    }
+
+    func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number {
+        try integer(type)
+    }
 }
 
 /// An index of a map's keys and the offsets of their values.
@@ -143,16 +209,26 @@ private struct MessagePackEntries {
 
     mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
         all.append((name, value))
-        if all.count == Self.hashingThreshold { for entry in all { index(entry, source) } }
-        if all.count > Self.hashingThreshold { index((name, value), source) }
+        if all.count == Self.hashingThreshold {
+            for entry in all {
+                index(entry, source)
+            }
+        }
+        if all.count > Self.hashingThreshold {
+            index((name, value), source)
+        }
     }
 
     private mutating func index(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
-        if let name = source.text(entry.name) { byName[name] = byName[name] ?? entry.value }
+        if let name = source.text(entry.name) {
+            byName[name] = byName[name] ?? entry.value
+        }
     }
 
     func value(of key: String, _ source: MessagePackSource) -> Int? {
-        if all.count >= Self.hashingThreshold { return byName[key] }
+        if all.count >= Self.hashingThreshold {
+            return byName[key]
+        }
         var key = key
         return key.withUTF8 { key in all.first { $0.name.count == key.count && source.binary($0.name).elementsEqual(key) }?.value }
     }
@@ -164,7 +240,9 @@ private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
     var codingPath: [any CodingKey] { decoder.codingPath }
     var allKeys: [Key] { entries.all.compactMap { decoder.source.text($0.name).flatMap { Key(stringValue: $0) } } }
 
-    func contains(_ key: Key) -> Bool { entries.value(of: key.stringValue, decoder.source) != nil }
+    func contains(_ key: Key) -> Bool {
+        entries.value(of: key.stringValue, decoder.source) != nil
+    }
 
     private func value(_ key: some CodingKey) throws -> MessagePackDecoder {
         guard let offset = entries.value(of: key.stringValue, decoder.source) else {
@@ -173,19 +251,49 @@ private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
         return decoder.child(offset, key)
     }
 
-    func decodeNil(forKey key: Key) throws -> Bool { try value(key).decodeNil() }
-    func decode(_ type: Bool.Type, forKey key: Key) throws -> Bool { try value(key).decode(type) }
-    func decode(_ type: String.Type, forKey key: Key) throws -> String { try value(key).decode(type) }
-    func decode(_ type: Double.Type, forKey key: Key) throws -> Double { try value(key).decode(type) }
-    func decode(_ type: Float.Type, forKey key: Key) throws -> Float { try value(key).decode(type) }
-    func decode<Number: MessagePackInteger>(_ type: Number.Type, forKey key: Key) throws -> Number { try value(key).decode(type) }
-    func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value { try value(key).decode(type) }
+    func decodeNil(forKey key: Key) throws -> Bool {
+        try value(key).decodeNil()
+    }
+
+    func decode(_ type: Bool.Type, forKey key: Key) throws -> Bool {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: String.Type, forKey key: Key) throws -> String {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: Double.Type, forKey key: Key) throws -> Double {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: Float.Type, forKey key: Key) throws -> Float {
+        try value(key).decode(type)
+    }
+
+    func decode<Number: MessagePackInteger>(_ type: Number.Type, forKey key: Key) throws -> Number {
+        try value(key).decode(type)
+    }
+
+    func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
+        try value(key).decode(type)
+    }
+
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) throws -> KeyedDecodingContainer<Nested> {
         try value(key).container(keyedBy: type)
     }
-    func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer { try value(key).unkeyedContainer() }
-    func superDecoder() throws -> any Decoder { try value(MessagePackKey.super) }
-    func superDecoder(forKey key: Key) throws -> any Decoder { try value(key) }
+
+    func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
+        try value(key).unkeyedContainer()
+    }
+
+    func superDecoder() throws -> any Decoder {
+        try value(MessagePackKey.super)
+    }
+
+    func superDecoder(forKey key: Key) throws -> any Decoder {
+        try value(key)
+    }
 }
 
 private struct MessagePackElements: UnkeyedDecodingContainer {
@@ -200,7 +308,9 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
         let element = decoder.child(offset, MessagePackKey(intValue: currentIndex))
         guard !isAtEnd else {
             throw DecodingError.valueNotFound(
-                type, .init(codingPath: element.codingPath, debugDescription: "The array has no more elements."))
+                type,
+                .init(codingPath: element.codingPath, debugDescription: "The array has no more elements.")
+            )
         }
         let output = try body(element)
         offset = try decoder.read { try decoder.source.end(of: offset) }
@@ -212,15 +322,40 @@ private struct MessagePackElements: UnkeyedDecodingContainer {
         guard !isAtEnd, decoder.child(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
         return try next(Any?.self) { _ in true }
     }
-    mutating func decode(_ type: Bool.Type) throws -> Bool { try next(type) { try $0.decode(type) } }
-    mutating func decode(_ type: String.Type) throws -> String { try next(type) { try $0.decode(type) } }
-    mutating func decode(_ type: Double.Type) throws -> Double { try next(type) { try $0.decode(type) } }
-    mutating func decode(_ type: Float.Type) throws -> Float { try next(type) { try $0.decode(type) } }
-    mutating func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number { try next(type) { try $0.decode(type) } }
-    mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value { try next(type) { try $0.decode(type) } }
+
+    mutating func decode(_ type: Bool.Type) throws -> Bool {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: String.Type) throws -> String {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: Double.Type) throws -> Double {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: Float.Type) throws -> Float {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
+        try next(type) { try $0.decode(type) }
+    }
+
     mutating func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) throws -> KeyedDecodingContainer<Nested> {
         try next([String: Any].self) { try $0.container(keyedBy: type) }
     }
-    mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer { try next([Any].self) { try $0.unkeyedContainer() } }
-    mutating func superDecoder() throws -> any Decoder { try next(Any.self) { $0 } }
+
+    mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
+        try next([Any].self) { try $0.unkeyedContainer() }
+    }
+
+    mutating func superDecoder() throws -> any Decoder {
+        try next(Any.self) { $0 }
+    }
 }

@@ -7,7 +7,12 @@ internal import Foundation
 /// Encodes one value, using a child encoder for each nested value. Children share one buffer, because each finishes before the next starts.
 /// Containers created by `nestedContainer` can be open at the same time, so each has its own buffer, which is spliced in at the end.
 final class MessagePackEncoder: Encoder {
-    private enum Kind { case none, single, array, map }
+    private enum Kind {
+        case none
+        case single
+        case array
+        case map
+    }
 
     private let buffer: MessagePackBuffer
     private let start: Int
@@ -22,7 +27,9 @@ final class MessagePackEncoder: Encoder {
     private var nestedContainers: [(offset: Int, encoder: MessagePackEncoder)] = []
 
     private init(_ buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?) {
-        (self.buffer, self.parent, self.key) = (buffer, parent, key)
+        self.buffer = buffer
+        self.parent = parent
+        self.key = key
         nesting = parent.map { $0.nesting.inside(isContainer: $0.kind != .single) } ?? Nesting()
         start = buffer.bytes.count
     }
@@ -54,7 +61,9 @@ final class MessagePackEncoder: Encoder {
 
     /// Records the kind of container. A type may request the same kind again, for example when a subclass adds to its superclass's keys.
     private func begin(_ kind: Kind) {
-        if self.kind == kind { return }
+        if self.kind == kind {
+            return
+        }
         isMixed = isMixed || self.kind != .none
         self.kind = kind
     }
@@ -62,12 +71,21 @@ final class MessagePackEncoder: Encoder {
     // MARK: Nested values
 
     private static func write<Value: Encodable>(
-        _ value: Value, to buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?
+        _ value: Value,
+        to buffer: MessagePackBuffer,
+        parent: MessagePackEncoder?,
+        key: (any CodingKey)?
     ) throws {
         // Write these types directly. Their `Codable` conformances would write one number per byte, or a nested structure for `URL`.
-        if Value.self == Data.self, let data = value as? Data { return buffer.write(binary: data) }
-        if Value.self == [UInt8].self, let bytes = value as? [UInt8] { return buffer.write(binary: bytes) }
-        if Value.self == URL.self, let url = value as? URL { return buffer.write(url.absoluteString) }
+        if Value.self == Data.self, let data = value as? Data {
+            return buffer.write(binary: data)
+        }
+        if Value.self == [UInt8].self, let bytes = value as? [UInt8] {
+            return buffer.write(binary: bytes)
+        }
+        if Value.self == URL.self, let url = value as? URL {
+            return buffer.write(url.absoluteString)
+        }
         let encoder = MessagePackEncoder(buffer, parent: parent, key: key)
         try encoder.nesting.check()
         defer { encoder.releaseNestedContainers() }
@@ -77,7 +95,9 @@ final class MessagePackEncoder: Encoder {
 
     /// Releases the nested containers' encoders, which would otherwise form a reference cycle with this one.
     private func releaseNestedContainers() {
-        for nested in nestedContainers { nested.encoder.releaseNestedContainers() }
+        for nested in nestedContainers {
+            nested.encoder.releaseNestedContainers()
+        }
         nestedContainers = []
     }
 
@@ -97,24 +117,35 @@ final class MessagePackEncoder: Encoder {
         // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
         let isTooDeep = (try? nesting.check()) == nil
         let encoder = MessagePackEncoder(MessagePackBuffer(), parent: isTooDeep ? nil : self, key: key)
-        if isTooDeep { exceededDepth = true } else { nestedContainers.append((buffer.bytes.count, encoder)) }
+        if isTooDeep {
+            exceededDepth = true
+        } else {
+            nestedContainers.append((buffer.bytes.count, encoder))
+        }
         return encoder
     }
 
     private func begin(_ key: (any CodingKey)?) {
         count += 1
-        if kind == .map, let key { buffer.write(key.stringValue) }
+        if kind == .map, let key {
+            buffer.write(key.stringValue)
+        }
     }
 
     private func finish(_ value: Any) throws {
-        if exceededDepth { throw NestedTooDeep() }
+        if exceededDepth {
+            throw NestedTooDeep()
+        }
         guard !isMixed, kind != .single || count == 1 else {
             throw EncodingError.invalidValue(
-                value, .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds."))
+                value,
+                .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds.")
+            )
         }
         if !nestedContainers.isEmpty {
             let ownBytes = buffer.bytes[start...]
-            var merged: [UInt8] = [], copiedUpTo = start
+            var merged: [UInt8] = []
+            var copiedUpTo = start
             for (offset, encoder) in nestedContainers {
                 try encoder.finish(value)
                 merged += ownBytes[copiedUpTo..<offset]
@@ -125,7 +156,9 @@ final class MessagePackEncoder: Encoder {
             buffer.bytes.replaceSubrange(start..., with: merged)
         }
         // Prepend the header. A type without properties may not have opened a container, and is written as an empty map.
-        if kind != .single { buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start) }
+        if kind != .single {
+            buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start)
+        }
     }
 }
 
@@ -133,19 +166,49 @@ private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
     let encoder: MessagePackEncoder
     var codingPath: [any CodingKey] { encoder.codingPath }
 
-    func encodeNil(forKey key: Key) { encoder.add(key) { $0.writeNil() } }
-    func encode(_ value: Bool, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: String, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Double, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: Float, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: some MessagePackInteger, forKey key: Key) { encoder.add(key) { $0.write(value) } }
-    func encode(_ value: some Encodable, forKey key: Key) throws { try encoder.add(value, key) }
+    func encodeNil(forKey key: Key) {
+        encoder.add(key) { $0.writeNil() }
+    }
+
+    func encode(_ value: Bool, forKey key: Key) {
+        encoder.add(key) { $0.write(value) }
+    }
+
+    func encode(_ value: String, forKey key: Key) {
+        encoder.add(key) { $0.write(value) }
+    }
+
+    func encode(_ value: Double, forKey key: Key) {
+        encoder.add(key) { $0.write(value) }
+    }
+
+    func encode(_ value: Float, forKey key: Key) {
+        encoder.add(key) { $0.write(value) }
+    }
+
+    func encode(_ value: some MessagePackInteger, forKey key: Key) {
+        encoder.add(key) { $0.write(value) }
+    }
+
+    func encode(_ value: some Encodable, forKey key: Key) throws {
+        try encoder.add(value, key)
+    }
+
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<Nested> {
         encoder.addNestedContainer(key).container(keyedBy: type)
     }
-    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer { encoder.addNestedContainer(key).unkeyedContainer() }
-    func superEncoder() -> any Encoder { encoder.addNestedContainer(MessagePackKey.super) }
-    func superEncoder(forKey key: Key) -> any Encoder { encoder.addNestedContainer(key) }
+
+    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
+        encoder.addNestedContainer(key).unkeyedContainer()
+    }
+
+    func superEncoder() -> any Encoder {
+        encoder.addNestedContainer(MessagePackKey.super)
+    }
+
+    func superEncoder(forKey key: Key) -> any Encoder {
+        encoder.addNestedContainer(key)
+    }
 }
 
 /// The container for arrays. It also serves as the single-value container, in which case the encoder writes no array header.
@@ -154,18 +217,45 @@ private struct MessagePackArray: UnkeyedEncodingContainer, SingleValueEncodingCo
     var codingPath: [any CodingKey] { encoder.codingPath }
     var count: Int { encoder.count }
 
-    func encodeNil() { encoder.add(nil) { $0.writeNil() } }
-    func encode(_ value: Bool) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: String) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Double) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: Float) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: some MessagePackInteger) { encoder.add(nil) { $0.write(value) } }
-    func encode(_ value: some Encodable) throws { try encoder.add(value, nil) }
+    func encodeNil() {
+        encoder.add(nil) { $0.writeNil() }
+    }
+
+    func encode(_ value: Bool) {
+        encoder.add(nil) { $0.write(value) }
+    }
+
+    func encode(_ value: String) {
+        encoder.add(nil) { $0.write(value) }
+    }
+
+    func encode(_ value: Double) {
+        encoder.add(nil) { $0.write(value) }
+    }
+
+    func encode(_ value: Float) {
+        encoder.add(nil) { $0.write(value) }
+    }
+
+    func encode(_ value: some MessagePackInteger) {
+        encoder.add(nil) { $0.write(value) }
+    }
+
+    func encode(_ value: some Encodable) throws {
+        try encoder.add(value, nil)
+    }
+
     func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
         encoder.addNestedContainer(nil).container(keyedBy: type)
     }
-    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.addNestedContainer(nil).unkeyedContainer() }
-    func superEncoder() -> any Encoder { encoder.addNestedContainer(nil) }
+
+    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
+        encoder.addNestedContainer(nil).unkeyedContainer()
+    }
+
+    func superEncoder() -> any Encoder {
+        encoder.addNestedContainer(nil)
+    }
 }
 
 /// A coding key for a plain string or an array index.
@@ -175,6 +265,12 @@ struct MessagePackKey: CodingKey {
     var stringValue: String
     var intValue: Int?
 
-    init(stringValue: String) { self.stringValue = stringValue }
-    init(intValue: Int) { (stringValue, self.intValue) = ("Index \(intValue)", intValue) }
+    init(stringValue: String) {
+        self.stringValue = stringValue
+    }
+
+    init(intValue: Int) {
+        stringValue = "Index \(intValue)"
+        self.intValue = intValue
+    }
 }

@@ -13,20 +13,29 @@ package struct Nesting {
     private static let levelsPerContainer = 4
 
     private let limit: Int
-    private var containers = 0, levels = 0
+    private var containers = 0
+    private var levels = 0
 
-    init(containersMax: Int = Self.containersMax) { limit = containersMax }
+    init(containersMax: Int = Self.containersMax) {
+        limit = containersMax
+    }
 
     /// Returns the depth one level further down. `isContainer` says whether the nested value is inside an array or a map.
     func inside(isContainer: Bool) -> Nesting {
         var inside = self
         inside.levels += 1
-        if isContainer { inside.containers += 1 }
+        if isContainer {
+            inside.containers += 1
+        }
         return inside
     }
 
     /// Throws if the depth limit has been reached. Call this before encoding a value that may contain other values.
-    func check() throws { if containers >= limit || levels >= Self.levelsPerContainer * limit { throw NestedTooDeep() } }
+    func check() throws {
+        if containers >= limit || levels >= Self.levelsPerContainer * limit {
+            throw NestedTooDeep()
+        }
+    }
 
     /// Checks a value's depth by running its `encode(to:)` without output. Use this with encoders that do not limit the depth themselves.
     package static func check(_ value: some Encodable, containersMax: Int = Self.containersMax) throws {
@@ -45,14 +54,26 @@ private struct NestingEncoder: Encoder {
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
-    private func inside(isContainer: Bool = true) -> NestingEncoder { NestingEncoder(nesting: nesting.inside(isContainer: isContainer)) }
+    private func inside(isContainer: Bool = true) -> NestingEncoder {
+        NestingEncoder(nesting: nesting.inside(isContainer: isContainer))
+    }
 
-    func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> { KeyedEncodingContainer(Keys(inside: inside())) }
-    func unkeyedContainer() -> any UnkeyedEncodingContainer { Elements(inside: inside()) }
-    func singleValueContainer() -> any SingleValueEncodingContainer { Elements(inside: inside(isContainer: false)) }
+    func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
+        KeyedEncodingContainer(Keys(inside: inside()))
+    }
+
+    func unkeyedContainer() -> any UnkeyedEncodingContainer {
+        Elements(inside: inside())
+    }
+
+    func singleValueContainer() -> any SingleValueEncodingContainer {
+        Elements(inside: inside(isContainer: false))
+    }
 
     func visit<Value: Encodable>(_ value: Value) throws {
-        if Self.isLeaf(Value.self) { return }
+        if Self.isLeaf(Value.self) {
+            return
+        }
         try nesting.check()
         try value.encode(to: self)
     }
@@ -74,13 +95,26 @@ private struct NestingEncoder: Encoder {
         func encodeNil(forKey key: Key) {}
         func encode(_ value: Int128, forKey key: Key) {}
         func encode(_ value: UInt128, forKey key: Key) {}
-        func encode(_ value: some Encodable, forKey key: Key) throws { try inside.visit(value) }
+
+        func encode(_ value: some Encodable, forKey key: Key) throws {
+            try inside.visit(value)
+        }
+
         func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<Nested> {
             inside.container(keyedBy: type)
         }
-        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer { inside.unkeyedContainer() }
-        func superEncoder() -> any Encoder { inside }
-        func superEncoder(forKey key: Key) -> any Encoder { inside }
+
+        func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
+            inside.unkeyedContainer()
+        }
+
+        func superEncoder() -> any Encoder {
+            inside
+        }
+
+        func superEncoder(forKey key: Key) -> any Encoder {
+            inside
+        }
     }
 
     private struct Elements: UnkeyedEncodingContainer, SingleValueEncodingContainer {
@@ -92,14 +126,33 @@ private struct NestingEncoder: Encoder {
             count += 1
             return inside
         }
-        mutating func encodeNil() { count += 1 }
-        mutating func encode(_ value: Int128) { count += 1 }
-        mutating func encode(_ value: UInt128) { count += 1 }
-        mutating func encode(_ value: some Encodable) throws { try next().visit(value) }
+
+        mutating func encodeNil() {
+            count += 1
+        }
+
+        mutating func encode(_ value: Int128) {
+            count += 1
+        }
+
+        mutating func encode(_ value: UInt128) {
+            count += 1
+        }
+
+        mutating func encode(_ value: some Encodable) throws {
+            try next().visit(value)
+        }
+
         mutating func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
             next().container(keyedBy: type)
         }
-        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { next().unkeyedContainer() }
-        mutating func superEncoder() -> any Encoder { next() }
+
+        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
+            next().unkeyedContainer()
+        }
+
+        mutating func superEncoder() -> any Encoder {
+            next()
+        }
     }
 }

@@ -17,19 +17,32 @@ struct NearLock {
 
     private let storage: UnsafeMutablePointer<Storage>
 
-    init(at address: UnsafeMutableRawPointer) { storage = address.assumingMemoryBound(to: Storage.self) }
+    init(at address: UnsafeMutableRawPointer) {
+        storage = address.assumingMemoryBound(to: Storage.self)
+    }
 
-    static func yield() { sched_yield() }
+    static func yield() {
+        sched_yield()
+    }
 
     #if canImport(Darwin)
-    func initialize() { storage.initialize(to: os_unfair_lock_s()) }
-    func destroy() { storage.deinitialize(count: 1) }
+    func initialize() {
+        storage.initialize(to: os_unfair_lock_s())
+    }
+
+    func destroy() {
+        storage.deinitialize(count: 1)
+    }
 
     @inline(__always)
-    func lock() { os_unfair_lock_lock(storage) }
+    func lock() {
+        os_unfair_lock_lock(storage)
+    }
 
     @inline(__always)
-    func unlock() { os_unfair_lock_unlock(storage) }
+    func unlock() {
+        os_unfair_lock_unlock(storage)
+    }
     #else
     func initialize() {
         storage.initialize(to: pthread_mutex_t())
@@ -38,12 +51,18 @@ struct NearLock {
         precondition(failure == 0, "pthread_mutex_init: \(failure)")
     }
 
-    func destroy() { pthread_mutex_destroy(storage) }
+    func destroy() {
+        pthread_mutex_destroy(storage)
+    }
 
     @inline(__always)
-    func lock() { pthread_mutex_lock(storage) }
+    func lock() {
+        pthread_mutex_lock(storage)
+    }
 
     @inline(__always)
-    func unlock() { pthread_mutex_unlock(storage) }
+    func unlock() {
+        pthread_mutex_unlock(storage)
+    }
     #endif
 }

@@ -18,14 +18,20 @@ package struct NearReaders {
 
     init() {
         base = .allocate(byteCount: (Self.slotCount + 1) * Self.slotBytes, alignment: Self.slotBytes)
-        for number in 0..<Self.slotCount { slot(number).initialize(to: Atomic(0)) }
+        for number in 0..<Self.slotCount {
+            slot(number).initialize(to: Atomic(0))
+        }
         epoch.initialize(to: Atomic(1))
     }
 
-    func destroy() { base.deallocate() }
+    func destroy() {
+        base.deallocate()
+    }
 
     @inline(__always)
-    private func slot(_ number: Int) -> ReaderSlot { (base + number &* Self.slotBytes).assumingMemoryBound(to: Atomic<UInt64>.self) }
+    private func slot(_ number: Int) -> ReaderSlot {
+        (base + number &* Self.slotBytes).assumingMemoryBound(to: Atomic<UInt64>.self)
+    }
 
     @inline(__always)
     private var epoch: ReaderSlot { slot(Self.slotCount) }
@@ -64,7 +70,9 @@ package struct NearReaders {
         // Thread n uses slot n modulo `slotCount`. Slots beyond the number of threads have never been used, so they are skipped.
         for number in 0..<min(Self.slotCount, Int(peercache_thread_count()) + 1) {
             let seen = slot(number).pointee.load(ordering: .acquiring)
-            if seen != 0 { oldest = min(oldest, seen) }
+            if seen != 0 {
+                oldest = min(oldest, seen)
+            }
         }
         return oldest
     }

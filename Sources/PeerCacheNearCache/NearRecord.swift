@@ -31,8 +31,15 @@ struct NearRecord {
     /// Retains the object and copies the key, which must not exceed ``keyBytesMax`` bytes. `cost` is capped at `UInt32.max`, and the times
     /// at ``expiresMax``.
     init(
-        _ object: AnyObject, hash: UInt64, cache: UInt16, key bytes: UnsafeRawBufferPointer, cost: Int, stamp: Stamp, epoch: UInt16,
-        expires: UInt64, deadline: UInt64
+        _ object: AnyObject,
+        hash: UInt64,
+        cache: UInt16,
+        key bytes: UnsafeRawBufferPointer,
+        cost: Int,
+        stamp: Stamp,
+        epoch: UInt16,
+        expires: UInt64,
+        deadline: UInt64
     ) {
         self.deadline = min(deadline, Self.expiresMax)
         words[0] = hash
@@ -52,13 +59,17 @@ struct NearRecord {
     /// Copies a record from a table. The caller must hold the shard's lock.
     init(_ record: NearTable.Words, deadline: UInt64) {
         self.deadline = deadline
-        for index in 0..<Self.wordCount { words[index] = record[index].load(ordering: .relaxed) }
+        for index in 0..<Self.wordCount {
+            words[index] = record[index].load(ordering: .relaxed)
+        }
     }
 
     var hash: UInt64 { words[0] }
+
     var object: Unmanaged<AnyObject>? {
         UnsafeRawPointer(bitPattern: UInt(words[1])).map { Unmanaged.fromOpaque($0) }
     }
+
     var expires: UInt64 { words[2] & Self.expiresMax }
     var epoch: UInt16 { UInt16(words[2] >> 48) }
     var clock: UInt64 { words[3] }
@@ -93,7 +104,9 @@ struct NearRecord {
             words = (UInt64(cache) | UInt64(UInt16(clamping: count)) << 16, 0, 0)
             guard count <= NearRecord.inlineKeyBytesMax else { return }
             if count < 8 {
-                for index in 0..<count { words.1 |= UInt64(key[index]) << UInt64(8 &* index) }
+                for index in 0..<count {
+                    words.1 |= UInt64(key[index]) << UInt64(8 &* index)
+                }
                 return
             }
             // To avoid reading past the key's end, a partial word is read by loading the key's last 8 bytes and shifting them.
@@ -115,7 +128,9 @@ struct NearRecord {
         @inline(__always)
         func isEqual(_ tail: (UInt64, UInt64, UInt64)) -> Bool {
             guard tail.0 == words.0 else { return false }
-            if key.count <= NearRecord.inlineKeyBytesMax { return tail.1 == words.1 && tail.2 == words.2 }
+            if key.count <= NearRecord.inlineKeyBytesMax {
+                return tail.1 == words.1 && tail.2 == words.2
+            }
             guard key.count <= NearRecord.keyBytesMax, let other = key.baseAddress,
                 let storedKey = UnsafeRawPointer(bitPattern: UInt(tail.1))
             else { return false }

@@ -32,7 +32,9 @@ struct NearShard {
     private let base: UnsafeMutableRawPointer
 
     @inline(__always)
-    init(at base: UnsafeMutableRawPointer) { self.base = base }
+    init(at base: UnsafeMutableRawPointer) {
+        self.base = base
+    }
 
     func initialize(watermarkCount: Int) {
         base.bindMemory(to: Atomic<UInt64>.self, capacity: 2).initialize(to: Atomic(0))
@@ -55,6 +57,7 @@ struct NearShard {
 
     @inline(__always)
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { base.assumingMemoryBound(to: Atomic<UInt64>.self) }
+
     @inline(__always)
     private(set) var table: NearTable {
         get {
@@ -66,6 +69,7 @@ struct NearShard {
                 .store(UInt64(UInt(bitPattern: newValue.base)), ordering: .releasing)  // This also publishes the table's contents.
         }
     }
+
     var lock: NearLock { NearLock(at: base + 128) }
     private var state: UnsafeMutablePointer<State> { (base + Self.stateOffset).assumingMemoryBound(to: State.self) }
 
@@ -88,14 +92,20 @@ struct NearShard {
 
     /// Returns the position of a key's record, even if the record has expired or is stale.
     func position(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Int? {
-        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) { return position }
+        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) {
+            return position
+        }
         return nil
     }
 
-    func record(_ position: Int) -> NearRecord { table.copy(position) }
+    func record(_ position: Int) -> NearRecord {
+        table.copy(position)
+    }
 
     /// - Parameter range: The index of the hash range within this shard.
-    func watermark(range: Int) -> Watermark { state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)] }
+    func watermark(range: Int) -> Watermark {
+        state.pointee.watermarks[range & (state.pointee.watermarks.count - 1)]
+    }
 
     func raiseWatermark(range: Int, to stamp: Stamp) {
         let index = range & (state.pointee.watermarks.count - 1)
@@ -104,7 +114,9 @@ struct NearShard {
     }
 
     func resetWatermarks() {
-        for index in 0..<state.pointee.watermarks.count { state.pointee.watermarks[index].stamp = .zero }
+        for index in 0..<state.pointee.watermarks.count {
+            state.pointee.watermarks[index].stamp = .zero
+        }
     }
 
     /// Counts a use of a key and returns an estimate of its recent uses.
@@ -113,11 +125,15 @@ struct NearShard {
         return state.pointee.sketch.estimate(hash)
     }
 
-    func estimate(hash: UInt64) -> UInt8 { state.pointee.sketch.estimate(hash) }
+    func estimate(hash: UInt64) -> UInt8 {
+        state.pointee.sketch.estimate(hash)
+    }
 
     /// Adds a record for a key that has none. Displaced records and replaced tables are appended to `out`.
     func insert(_ record: NearRecord, out: inout NearRetired) {
-        if count >= table.recordsMax { grow(out: &out) }
+        if count >= table.recordsMax {
+            grow(out: &out)
+        }
         withWriteSection {
             if table.place(record.tag, position: count) {
                 table.put(record, at: count)
@@ -141,16 +157,24 @@ struct NearShard {
         out.records.append(removed)
     }
 
-    enum Eviction { case evicted, empty, notAdmitted }
+    enum Eviction {
+        case evicted
+        case empty
+        case notAdmitted
+    }
 
     /// Evicts one record with the CLOCK algorithm. A record is skipped if it has been read since the clock hand last passed it. It is also
     /// skipped if it is used more often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
     func evict(forFrequency frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
-        var chances = 0, skippedVictims = 0
+        var chances = 0
+        var skippedVictims = 0
         while true {
-            if state.pointee.hand >= count { state.pointee.hand = 0 }
-            let position = state.pointee.hand, record = record(position)
+            if state.pointee.hand >= count {
+                state.pointee.hand = 0
+            }
+            let position = state.pointee.hand
+            let record = record(position)
             state.pointee.hand += 1
             if isCurrent(record) {
                 if table.referenceBits[position].load(ordering: .relaxed) != 0, chances < Self.secondChancesMax {
@@ -161,7 +185,9 @@ struct NearShard {
                 }
                 if state.pointee.sketch.estimate(record.hash) > frequency {
                     skippedVictims += 1
-                    if skippedVictims >= Self.skippedVictimsMax { return .notAdmitted }
+                    if skippedVictims >= Self.skippedVictimsMax {
+                        return .notAdmitted
+                    }
                     continue
                 }
             }
@@ -188,10 +214,14 @@ struct NearShard {
     /// Removes all records, but keeps the watermarks.
     func removeAll(out: inout NearRetired) {
         out.records.reserveCapacity(out.records.count + count)
-        for position in 0..<count { out.records.append(record(position)) }
+        for position in 0..<count {
+            out.records.append(record(position))
+        }
         out.tables.append(table)
         withWriteSection { table = NearTable(slotCount: NearTable.slotsMin) }
-        (state.pointee.count, state.pointee.hand, state.pointee.sweepPosition) = (0, 0, 0)
+        state.pointee.count = 0
+        state.pointee.hand = 0
+        state.pointee.sweepPosition = 0
     }
 
     private func withWriteSection(_ body: () -> Void) {
@@ -212,7 +242,8 @@ struct NearShard {
     }
 
     private func grow(out: inout NearRetired) {
-        let old = table, larger = NearTable(slotCount: old.slotCount * 2)
+        let old = table
+        let larger = NearTable(slotCount: old.slotCount * 2)
         for position in 0..<count {
             larger.put(record(position), at: position, referenceBit: old.referenceBits[position].load(ordering: .relaxed))
         }

@@ -11,7 +11,9 @@ extension NearStore {
     /// - Complexity: O(`entriesMax`). The lock is released after at most 256 entries.
     @discardableResult
     package func sweep(nowMilliseconds: UInt64, entriesMax: Int) -> Int {
-        var budget = entriesMax, dropped = 0, shardsLeft = shardCount
+        var budget = entriesMax
+        var dropped = 0
+        var shardsLeft = shardCount
         while budget > 0, shardsLeft > 0 {
             let index = sweepShard.load(ordering: .relaxed)
             let shard = shard(at: index & (shardCount - 1))
@@ -20,7 +22,9 @@ extension NearStore {
             let sliceBudget = slice
             shard.lock.lock()
             let isAtEnd = shard.sweep(&slice, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-            for record in out.records { releaseCapacity(record) }
+            for record in out.records {
+                releaseCapacity(record)
+            }
             shard.lock.unlock()
             dropped += out.records.count
             retire(out)
@@ -37,13 +41,17 @@ extension NearStore {
     /// Drops all entries, but keeps the watermarks. Responses still in flight will not be cached.
     /// - Complexity: O(entries), locking one shard at a time.
     package func removeAll() {
-        for cache in 0..<UInt16(Self.cachesMax) { markPossiblyStale(cache: cache) }
+        for cache in 0..<UInt16(Self.cachesMax) {
+            markPossiblyStale(cache: cache)
+        }
         for index in 0..<shardCount {
             let shard = shard(at: index)
             var out = NearRetired()
             shard.lock.lock()
             shard.removeAll(out: &out)
-            for record in out.records { releaseCapacity(record) }
+            for record in out.records {
+                releaseCapacity(record)
+            }
             shard.lock.unlock()
             retire(out)
         }
@@ -57,7 +65,9 @@ extension NearStore {
             shard.resetWatermarks()
             shard.lock.unlock()
         }
-        for cache in 0..<Self.cachesMax { clearWatermarks[cache].store(0, ordering: .relaxed) }
+        for cache in 0..<Self.cachesMax {
+            clearWatermarks[cache].store(0, ordering: .relaxed)
+        }
         removeAll()
     }
 

@@ -40,8 +40,17 @@ extension NearStore {
     ///     is used at least as often as the entry that would be evicted. This keeps a scan of cold keys from flushing the store.
     /// - Complexity: O(1) plus the evictions. The lock is released after at most 64 evictions. This method allocates.
     package func insert(
-        _ object: AnyObject, hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, encodedBytes: Int, stamp: Stamp, expires: UInt64,
-        deadline: UInt64? = nil, nowMilliseconds: UInt64, token: Token? = nil, isWrite: Bool = false
+        _ object: AnyObject,
+        hash: UInt64,
+        cache: UInt16,
+        key: UnsafeRawBufferPointer,
+        encodedBytes: Int,
+        stamp: Stamp,
+        expires: UInt64,
+        deadline: UInt64? = nil,
+        nowMilliseconds: UInt64,
+        token: Token? = nil,
+        isWrite: Bool = false
     ) -> Insertion {
         let (sum, overflow) = max(0, encodedBytes).addingReportingOverflow(key.count + Self.overheadBytes)
         let charge = overflow ? Int.max : sum
@@ -51,10 +60,21 @@ extension NearStore {
         // Other threads may take the room that an eviction frees, so retry a bounded number of times.
         for round in 0..<4096 {
             let attempt = attempt(
-                object, key, charge: charge, stamp: stamp, expires: expires, deadline: deadline ?? expires,
-                nowMilliseconds: nowMilliseconds, token: token, isWrite: isWrite, isFirst: round == 0, out: &out)
+                object,
+                key,
+                charge: charge,
+                stamp: stamp,
+                expires: expires,
+                deadline: deadline ?? expires,
+                nowMilliseconds: nowMilliseconds,
+                token: token,
+                isWrite: isWrite,
+                isFirst: round == 0,
+                out: &out
+            )
             switch attempt {
-            case .done(let insertion): return insertion
+            case .done(let insertion):
+                return insertion
             case .needsRoom(let frequency):
                 guard evictFromAnyShard(forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { return .notStored }
             }
@@ -63,8 +83,17 @@ extension NearStore {
     }
 
     private func attempt(
-        _ object: AnyObject, _ key: Key, charge: Int, stamp: Stamp, expires: UInt64, deadline: UInt64, nowMilliseconds: UInt64,
-        token: Token?, isWrite: Bool, isFirst: Bool, out: inout NearRetired
+        _ object: AnyObject,
+        _ key: Key,
+        charge: Int,
+        stamp: Stamp,
+        expires: UInt64,
+        deadline: UInt64,
+        nowMilliseconds: UInt64,
+        token: Token?,
+        isWrite: Bool,
+        isFirst: Bool,
+        out: inout NearRetired
     ) -> Attempt {
         let shard = shard(of: key.hash)
         shard.lock.lock()
@@ -72,9 +101,13 @@ extension NearStore {
         let watermark = shard.watermark(range: watermarkIndex(of: key.hash))
         guard token?.invalidationCount == watermark.invalidationCount || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
             token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
-        else { return .done(.superseded) }
+        else {
+            return .done(.superseded)
+        }
         if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
-            guard stamp >= shard.record(position).stamp else { return .done(.superseded) }
+            guard stamp >= shard.record(position).stamp else {
+                return .done(.superseded)
+            }
             remove(position, from: shard, out: &out)
         }
         guard deadline > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isWithinEntryLimit(charge) else {
@@ -85,18 +118,31 @@ extension NearStore {
         for _ in 0..<Self.evictionsPerLock {
             if reserve(charge) {
                 let record = NearRecord(
-                    object, hash: key.hash, cache: key.cache, key: key.bytes, cost: charge, stamp: stamp,
-                    epoch: token?.epoch ?? UInt16(epoch(of: key.hash, in: key.cache)), expires: expires, deadline: deadline)
+                    object,
+                    hash: key.hash,
+                    cache: key.cache,
+                    key: key.bytes,
+                    cost: charge,
+                    stamp: stamp,
+                    epoch: token?.epoch ?? UInt16(epoch(of: key.hash, in: key.cache)),
+                    expires: expires,
+                    deadline: deadline
+                )
                 let before = out.records.count
                 shard.insert(record, out: &out)
-                for displaced in out.records[before...] { releaseCapacity(displaced) }
+                for displaced in out.records[before...] {
+                    releaseCapacity(displaced)
+                }
                 return .done(.stored)
             }
             guard hasAtLeastAverageCount(shard) else { break }
             switch evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
-            case .evicted: continue
-            case .notAdmitted: return .done(.notStored)
-            case .empty: return .needsRoom(frequency: frequency)
+            case .evicted:
+                continue
+            case .notAdmitted:
+                return .done(.notStored)
+            case .empty:
+                return .needsRoom(frequency: frequency)
             }
         }
         return .needsRoom(frequency: frequency)
@@ -119,7 +165,8 @@ extension NearStore {
         return Token(
             invalidationCount: shard.watermark(range: watermarkIndex(of: hash)).invalidationCount,
             epoch: UInt16(epoch(of: hash, in: cache)),
-            milliseconds: nowMilliseconds)
+            milliseconds: nowMilliseconds
+        )
     }
 
     /// Drops a key's entry if it is older than `stamp`, in O(1), and raises a watermark so that no older value is stored later.
@@ -148,7 +195,9 @@ extension NearStore {
         let shard = shard(of: hash)
         shard.lock.lock()
         shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
-        while let position = shard.table.find(hash: hash, below: stamp) { remove(position, from: shard, out: &out) }
+        while let position = shard.table.find(hash: hash, below: stamp) {
+            remove(position, from: shard, out: &out)
+        }
         shard.lock.unlock()
         retire(out, mayWait: false)
         return out.records.count
@@ -161,12 +210,16 @@ extension NearStore {
     private static let evictionsPerLock = 64
 
     /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
-    private func isWithinEntryLimit(_ charge: Int) -> Bool { charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0 }
+    private func isWithinEntryLimit(_ charge: Int) -> Bool {
+        charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
+    }
 
     /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
     private func reserve(_ charge: Int) -> Bool {
         guard Self.add(1, to: entries, max: limits.entriesMax) else { return false }
-        if Self.add(charge, to: cost, max: limits.costMax) { return true }
+        if Self.add(charge, to: cost, max: limits.costMax) {
+            return true
+        }
         entries.subtract(1, ordering: .relaxed)
         return false
     }
@@ -176,7 +229,9 @@ extension NearStore {
         while true {
             guard amount <= limit - seen else { return false }
             let (exchanged, original) = total.weakCompareExchange(expected: seen, desired: seen + amount, ordering: .relaxed)
-            if exchanged { return true }
+            if exchanged {
+                return true
+            }
             seen = original
         }
     }
@@ -190,15 +245,22 @@ extension NearStore {
     /// Removes a record and releases its capacity. The caller must hold the shard's lock.
     func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
         shard.remove(position, out: &out)
-        if let removed = out.records.last { releaseCapacity(removed) }
+        if let removed = out.records.last {
+            releaseCapacity(removed)
+        }
     }
 
     /// Evicts one entry. The caller must hold the shard's lock.
     private func evict(
-        from shard: NearShard, forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired
+        from shard: NearShard,
+        forFrequency frequency: UInt8,
+        nowMilliseconds: UInt64,
+        out: inout NearRetired
     ) -> NearShard.Eviction {
         let eviction = shard.evict(forFrequency: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-        if eviction == .evicted, let evicted = out.records.last { releaseCapacity(evicted) }
+        if eviction == .evicted, let evicted = out.records.last {
+            releaseCapacity(evicted)
+        }
         return eviction
     }
 
@@ -210,7 +272,9 @@ extension NearStore {
             shard.lock.lock()
             let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out)
             shard.lock.unlock()
-            if eviction != .empty { return eviction == .evicted }
+            if eviction != .empty {
+                return eviction == .evicted
+            }
         }
         return false
     }
@@ -238,7 +302,9 @@ extension NearStore {
             retiredCost.add(retired.cost, ordering: .relaxed)
             isRetiredEmpty.store(false, ordering: .relaxed)
         }
-        if isRetiredEmpty.load(ordering: .relaxed) { return }
+        if isRetiredEmpty.load(ordering: .relaxed) {
+            return
+        }
         reclaim()
         var waits = 0
         while mayWait, waits < Self.waitsMax, retiredCost.load(ordering: .relaxed) > limits.costMax / Self.retiredCostDivisor {
@@ -256,7 +322,9 @@ extension NearStore {
             let count = pending.firstIndex { $0.epoch >= oldest } ?? pending.count
             let free = pending.prefix(count).map(\.retired)
             pending.removeFirst(count)
-            if pending.isEmpty { isRetiredEmpty.store(true, ordering: .relaxed) }
+            if pending.isEmpty {
+                isRetiredEmpty.store(true, ordering: .relaxed)
+            }
             return free
         }
         for retired in free {

@@ -58,7 +58,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     let retiredCost = Atomic<Int>(0)
     let isRetiredEmpty = Atomic<Bool>(true)
     let limits: Limits
-    let entries = Atomic<Int>(0), cost = Atomic<Int>(0)
+    let entries = Atomic<Int>(0)
+    let cost = Atomic<Int>(0)
     /// The next shard to evict from when the inserting shard has fewer entries than average.
     let nextVictimShard = Atomic<Int>(0)
     let sweepShard = Atomic<Int>(0)
@@ -67,24 +68,38 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     ///   CLOCK needs about 16 entries per shard to choose good victims.
     package init(limits: Limits, shards: Int = 16) {
         var bits = 0
-        while 1 << bits < min(max(1, shards), 256) { bits += 1 }
+        while 1 << bits < min(max(1, shards), 256) {
+            bits += 1
+        }
         shardBits = bits
         self.limits = limits
         base = .allocate(byteCount: NearShard.stride << bits, alignment: 128)
         clearWatermarks = .allocate(capacity: Self.cachesMax)
-        for index in 0..<Self.cachesMax { (clearWatermarks + index).initialize(to: Atomic(0)) }
+        for index in 0..<Self.cachesMax {
+            (clearWatermarks + index).initialize(to: Atomic(0))
+        }
         epochs = .allocate(capacity: Slot.count)
-        for index in 0..<Slot.count { (epochs + index).initialize(to: Atomic(0)) }
+        for index in 0..<Slot.count {
+            (epochs + index).initialize(to: Atomic(0))
+        }
         cacheEpochs = .allocate(capacity: Self.cachesMax)
-        for index in 0..<Self.cachesMax { (cacheEpochs + index).initialize(to: Atomic(0)) }
-        for index in 0..<1 << bits { shard(at: index).initialize(watermarkCount: Self.watermarkCount >> bits) }
+        for index in 0..<Self.cachesMax {
+            (cacheEpochs + index).initialize(to: Atomic(0))
+        }
+        for index in 0..<1 << bits {
+            shard(at: index).initialize(watermarkCount: Self.watermarkCount >> bits)
+        }
     }
 
     deinit {
         // There are no readers left, so everything can be destroyed immediately.
         removeAll()
-        for (_, retired) in self.retired.withLock({ $0 }) { retired.destroy() }
-        for index in 0..<shardCount { shard(at: index).destroy() }
+        for (_, retired) in self.retired.withLock({ $0 }) {
+            retired.destroy()
+        }
+        for index in 0..<shardCount {
+            shard(at: index).destroy()
+        }
         base.deallocate()
         clearWatermarks.deallocate()
         epochs.deallocate()
@@ -112,7 +127,9 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// - Complexity: O(1), with at most 64 probes and no allocation. If writers interrupt the lookup three times, it takes the lock.
     @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Hit? {
-        guard let line = readers.enter() else { return enterWithLock(hash, cache, key) }
+        guard let line = readers.enter() else {
+            return enterWithLock(hash, cache, key)
+        }
         let shard = shard(of: hash)
         for _ in 0..<3 {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
@@ -125,12 +142,15 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
                     return nil
                 }
                 // Write the bit only if it is clear. A write on every hit would invalidate the CPU cache line for all other readers.
-                if referenceBit.pointee.load(ordering: .relaxed) == 0 { referenceBit.pointee.store(1, ordering: .relaxed) }
+                if referenceBit.pointee.load(ordering: .relaxed) == 0 {
+                    referenceBit.pointee.store(1, ordering: .relaxed)
+                }
                 return Hit(object: object, expires: expires, clock: clock, readerSlot: line)
             case .missing:
                 readers.leave(line)
                 return nil
-            case .interrupted: continue
+            case .interrupted:
+                continue
             }
         }
         readers.leave(line)
@@ -150,12 +170,18 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
 
     @inline(__always)
     package func leave(_ object: UnsafeRawPointer, readerSlot: NearReaders.ReaderSlot?) {
-        if let readerSlot { readers.leave(readerSlot) } else { Unmanaged<AnyObject>.fromOpaque(object).release() }
+        if let readerSlot {
+            readers.leave(readerSlot)
+        } else {
+            Unmanaged<AnyObject>.fromOpaque(object).release()
+        }
     }
 
     /// Takes over the caller's reference to an object, and releases the object when no reader in ``readers`` can see it any more. Other
     /// types call this method for their own objects, so that they can offer lock-free reads too.
-    package func retire(object: Unmanaged<AnyObject>) { retire(NearRetired(objects: [object])) }
+    package func retire(object: Unmanaged<AnyObject>) {
+        retire(NearRetired(objects: [object]))
+    }
 
     /// Returns a key's object, or `nil` if it has no valid entry. This retains the object, so it is not meant for hot paths.
     package func object(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64) -> AnyObject? {
@@ -178,7 +204,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Tries to extend an expired entry, though never beyond its deadline. Returns whether the key now has an unexpired entry.
     /// - Parameter newExpiry: Receives the clock reading in the entry's stamp. It runs under a lock, so it must not call the store.
     package func extend(
-        hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, nowMilliseconds: UInt64, newExpiry: (_ clock: UInt64) -> UInt64
+        hash: UInt64,
+        cache: UInt16,
+        key: UnsafeRawBufferPointer,
+        nowMilliseconds: UInt64,
+        newExpiry: (_ clock: UInt64) -> UInt64
     ) -> Bool {
         let shard = shard(of: hash)
         shard.lock.lock()
@@ -186,15 +216,21 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         guard let position = shard.position(hash: hash, cache: cache, key: key) else { return false }
         let record = shard.record(position)
         guard isCurrent(record, nowMilliseconds: nowMilliseconds) else { return false }
-        if record.expires > nowMilliseconds { return true }
+        if record.expires > nowMilliseconds {
+            return true
+        }
         let expires = min(newExpiry(record.clock), record.deadline)
-        if expires > nowMilliseconds { shard.table.setExpiry(expires, at: position) }
+        if expires > nowMilliseconds {
+            shard.table.setExpiry(expires, at: position)
+        }
         return expires > nowMilliseconds
     }
 
     /// Returns whether a record is worth keeping, which means that it has neither reached its deadline nor been invalidated.
     @inline(__always)
-    func isCurrent(_ record: NearRecord, nowMilliseconds: UInt64) -> Bool { record.deadline > nowMilliseconds && !isInvalidated(record) }
+    func isCurrent(_ record: NearRecord, nowMilliseconds: UInt64) -> Bool {
+        record.deadline > nowMilliseconds && !isInvalidated(record)
+    }
 
     /// Returns whether a record has been cleared or marked as possibly stale.
     @inline(__always)
@@ -214,12 +250,16 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Turns all entries of these slots into misses, in O(slots). Responses that are still in flight for these slots will not be stored.
     /// The entries keep their memory until they are swept or evicted.
     package func markPossiblyStale(_ slots: some Sequence<Slot>) {
-        for slot in slots { epochs[slot.index].wrappingAdd(1, ordering: .releasing) }
+        for slot in slots {
+            epochs[slot.index].wrappingAdd(1, ordering: .releasing)
+        }
     }
 
     /// Like `markPossiblyStale(_:)` for all entries of a cache, in O(1).
     package func markPossiblyStale(cache: UInt16) {
-        if Int(cache) < Self.cachesMax { cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing) }
+        if Int(cache) < Self.cachesMax {
+            cacheEpochs[Int(cache)].wrappingAdd(1, ordering: .releasing)
+        }
     }
 
     // MARK: Cache watermarks
@@ -247,14 +287,20 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     var shardCount: Int { 1 << shardBits }
 
     @inline(__always)
-    func shard(at index: Int) -> NearShard { NearShard(at: base + index &* NearShard.stride) }
+    func shard(at index: Int) -> NearShard {
+        NearShard(at: base + index &* NearShard.stride)
+    }
 
     /// Returns a key's shard, which is selected by the top bits of the hash. The shard's table uses the lower half of the hash.
     @inline(__always)
-    func shard(of hash: UInt64) -> NearShard { shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits)))) }
+    func shard(of hash: UInt64) -> NearShard {
+        shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits))))
+    }
 
     /// Returns the index of a key's watermark within its shard. The index is the hash's top 12 bits without the bits that select the shard.
-    func watermarkIndex(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1) }
+    func watermarkIndex(of hash: UInt64) -> Int {
+        Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1)
+    }
 }
 
 /// Memory that a writer has unlinked, and that must not be destroyed until no lock-free reader can see it.
@@ -270,8 +316,14 @@ struct NearRetired {
 
     /// Frees everything. The caller must not hold a lock, because this may run user code in `deinit`.
     func destroy() {
-        for record in records { record.destroy() }
-        for table in tables { table.deallocate() }
-        for object in objects { object.release() }
+        for record in records {
+            record.destroy()
+        }
+        for table in tables {
+            table.deallocate()
+        }
+        for object in objects {
+            object.release()
+        }
     }
 }

@@ -18,7 +18,9 @@ struct NearTable {
     let base: UnsafeMutableRawPointer
 
     @inline(__always)
-    init(at base: UnsafeMutableRawPointer) { self.base = base }
+    init(at base: UnsafeMutableRawPointer) {
+        self.base = base
+    }
 
     /// - Parameter slotCount: A power of two that is at least ``slotsMin``.
     init(slotCount: Int) {
@@ -30,12 +32,16 @@ struct NearTable {
         base.storeBytes(of: slotCount, as: Int.self)
     }
 
-    func deallocate() { base.deallocate() }
+    func deallocate() {
+        base.deallocate()
+    }
 
     @inline(__always)
     var slotCount: Int { base.load(as: Int.self) }
+
     @inline(__always)
     var mask: Int { slotCount &- 1 }
+
     @inline(__always)
     var recordsMax: Int { slotCount / 2 }
 
@@ -63,7 +69,9 @@ struct NearTable {
     }
 
     /// Returns a copy of a record. The caller must hold the shard's lock.
-    func copy(_ position: Int) -> NearRecord { NearRecord(record(position), deadline: deadlines[position]) }
+    func copy(_ position: Int) -> NearRecord {
+        NearRecord(record(position), deadline: deadlines[position])
+    }
 
     /// Changes a record's expiry. The caller must hold the shard's lock. Readers need not retry, because only one word changes.
     func setExpiry(_ expires: UInt64, at position: Int) {
@@ -73,7 +81,9 @@ struct NearTable {
 
     func put(_ record: NearRecord, at position: Int, referenceBit: UInt8 = 0) {
         let words = self.record(position)
-        for index in 0..<NearRecord.wordCount { words[index].store(record.words[index], ordering: .relaxed) }
+        for index in 0..<NearRecord.wordCount {
+            words[index].store(record.words[index], ordering: .relaxed)
+        }
         deadlines[position] = record.deadline
         referenceBits[position].store(referenceBit, ordering: .relaxed)
     }
@@ -91,25 +101,35 @@ struct NearTable {
     /// - Parameter isUnchanged: Returns whether the table is unchanged since the lookup began. Always `true` if the caller holds the lock.
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
-        let tag = hash & 0xFFFF_FFFF, mask = mask, slots = slots
+        let tag = hash & 0xFFFF_FFFF
+        let mask = mask
+        let slots = slots
         let packedKey = NearRecord.PackedKey(cache: cache, key: key)
         var at = Int(truncatingIfNeeded: tag) & mask
         for _ in 0..<Self.probesMax {
             let slot = slots[at].load(ordering: .relaxed)
-            if slot == 0 { break }
+            if slot == 0 {
+                break
+            }
             if slot >> 32 == tag {
                 // The position is within bounds even in a stale slot, because slots only ever refer to records of this table.
                 let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) &- 1
                 let words = record(position)
                 if words[0].load(ordering: .relaxed) == hash {
-                    let object = words[1].load(ordering: .relaxed), lifetime = words[2].load(ordering: .relaxed),
-                        clock = words[3].load(ordering: .relaxed)
+                    let object = words[1].load(ordering: .relaxed)
+                    let lifetime = words[2].load(ordering: .relaxed)
+                    let clock = words[3].load(ordering: .relaxed)
                     let tail = (words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed))
                     // Check that no writer interfered before following the pointer to the key.
                     guard isUnchanged() else { return .interrupted }
                     if packedKey.isEqual(tail) {
                         return .found(
-                            position: position, object: object, lifetime: lifetime, clock: clock, referenceBit: referenceBits + position)
+                            position: position,
+                            object: object,
+                            lifetime: lifetime,
+                            clock: clock,
+                            referenceBit: referenceBits + position
+                        )
                     }
                 }
             }
@@ -124,10 +144,15 @@ struct NearTable {
         var at = Int(truncatingIfNeeded: tag) & mask
         for _ in 0..<Self.probesMax {
             let slot = slots[at].load(ordering: .relaxed)
-            if slot == 0 { return nil }
+            if slot == 0 {
+                return nil
+            }
             if slot >> 32 == tag {
-                let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) - 1, record = copy(position)
-                if record.hash == hash, record.stamp < stamp { return position }
+                let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) - 1
+                let record = copy(position)
+                if record.hash == hash, record.stamp < stamp {
+                    return position
+                }
             }
             at = (at + 1) & mask
         }
@@ -153,7 +178,11 @@ struct NearTable {
         var at = Int(tag) & mask
         for _ in 0..<Self.probesMax {
             if slots[at].load(ordering: .relaxed) == wanted {
-                if let newPosition { slots[at].store(Self.slot(tag, newPosition), ordering: .relaxed) } else { vacate(at) }
+                if let newPosition {
+                    slots[at].store(Self.slot(tag, newPosition), ordering: .relaxed)
+                } else {
+                    vacate(at)
+                }
                 return
             }
             at = (at + 1) & mask
@@ -168,15 +197,20 @@ struct NearTable {
         return position
     }
 
-    private static func slot(_ tag: UInt32, _ position: Int) -> UInt64 { UInt64(tag) << 32 | UInt64(truncatingIfNeeded: position + 1) }
+    private static func slot(_ tag: UInt32, _ position: Int) -> UInt64 {
+        UInt64(tag) << 32 | UInt64(truncatingIfNeeded: position + 1)
+    }
 
     /// Empties a slot by backward-shift deletion, so that the index needs no deletion markers (Knuth, TAOCP 6.4, algorithm R).
     private func vacate(_ at: Int) {
-        var hole = at, next = at
+        var hole = at
+        var next = at
         while true {
             next = (next + 1) & mask
             let slot = slots[next].load(ordering: .relaxed)
-            if slot == 0 { break }
+            if slot == 0 {
+                break
+            }
             let home = Int(slot >> 32) & mask
             guard (next &- home) & mask >= (next &- hole) & mask else { continue }
             slots[hole].store(slot, ordering: .relaxed)

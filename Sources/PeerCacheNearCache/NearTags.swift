@@ -15,18 +15,28 @@ package final class NearTags: Sendable {
     /// Returns nil if one of the tags has already been removed.
     package init?(_ tags: ValueTags, in cache: CacheIndex, stamp: Stamp, log: TagRemovalLog) {
         let version = log.version
-        if log.isRemoved(tags, in: cache, clock: stamp.clock) { return nil }
-        (self.tags, self.cache, self.clock, self.log) = (tags, cache, stamp.clock, log)
+        if log.isRemoved(tags, in: cache, clock: stamp.clock) {
+            return nil
+        }
+        self.tags = tags
+        self.cache = cache
+        self.clock = stamp.clock
+        self.log = log
         checkedVersion = Atomic(version.rawValue)
     }
 
     /// Whether the entry may still be used.
     @inline(never)
     package func isCurrent() -> Bool {
-        let version = log.version, checked = TagRemovalLog.Version(rawValue: checkedVersion.load(ordering: .relaxed))
-        if version == checked { return true }
+        let version = log.version
+        let checked = TagRemovalLog.Version(rawValue: checkedVersion.load(ordering: .relaxed))
+        if version == checked {
+            return true
+        }
         // Call `isComplete` last, because the log may discard a matching record while `isRemoved` runs.
-        if log.isRemoved(tags, in: cache, clock: clock) { return false }
+        if log.isRemoved(tags, in: cache, clock: clock) {
+            return false
+        }
         guard log.isComplete(since: checked) || clock > log.discardedClock(in: cache) else { return false }
         checkedVersion.store(version.rawValue, ordering: .relaxed)
         return true

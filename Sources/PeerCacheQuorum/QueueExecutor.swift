@@ -7,10 +7,16 @@ internal import PeerCacheTransport
 final class QueueExecutor: TaskExecutor {
     private let queue: DispatchQueue
 
-    init(label: String) { queue = DispatchQueue(label: label) }
+    init(label: String) {
+        queue = DispatchQueue(label: label)
+    }
 
     func execute(_ body: @escaping @Sendable () -> Void) {
-        if let runtime = CurrentRuntime.simulated { runtime.execute(body) } else { queue.async(execute: body) }
+        if let runtime = CurrentRuntime.simulated {
+            runtime.execute(body)
+        } else {
+            queue.async(execute: body)
+        }
     }
 
     func enqueue(_ job: consuming ExecutorJob) {

@@ -43,7 +43,11 @@ final class QuorumCall: Sendable {
 
     /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
     init(_ strict: StrictCache, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
-        (self.strict, self.key, self.placement, self.voters, self.deadline) = (strict, key, placement, voters, deadline)
+        self.strict = strict
+        self.key = key
+        self.placement = placement
+        self.voters = voters
+        self.deadline = deadline
         state = Lock(State(work: work))
     }
 
@@ -51,10 +55,14 @@ final class QuorumCall: Sendable {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let outcome = state.withLock { state in
-                    if state.outcome == nil { state.waiter = continuation }
+                    if state.outcome == nil {
+                        state.waiter = continuation
+                    }
                     return state.outcome
                 }
-                if let outcome { return continuation.resume(returning: outcome) }
+                if let outcome {
+                    return continuation.resume(returning: outcome)
+                }
                 advance()
             }
         } onCancel: {
@@ -62,17 +70,37 @@ final class QuorumCall: Sendable {
         }
     }
 
-    private var stamp: Stamp? { state.withLock { if case .write(let write, _) = $0.work { write.stamp } else { nil } } }
+    private var stamp: Stamp? {
+        state.withLock {
+            if case .write(let write, _) = $0.work {
+                write.stamp
+            } else {
+                nil
+            }
+        }
+    }
 
-    private var isRead: Bool { state.withLock { if case .read = $0.work { true } else { false } } }
+    private var isRead: Bool {
+        state.withLock {
+            if case .read = $0.work {
+                true
+            } else {
+                false
+            }
+        }
+    }
 
     private func finish(_ outcome: Outcome) {
         let (waiter, fetching) = state.withLock { state -> (CheckedContinuation<Outcome, Never>?, UInt64?) in
-            guard state.outcome == nil else { return (nil, nil) }
+            guard state.outcome == nil else {
+                return (nil, nil)
+            }
             state.outcome = outcome
             return (state.waiter.take(), state.fetching)
         }
-        if let fetching { cluster.tasks.cancel(fetching) }
+        if let fetching {
+            cluster.tasks.cancel(fetching)
+        }
         waiter?.resume(returning: outcome)
     }
 
@@ -91,7 +119,9 @@ final class QuorumCall: Sendable {
     private func advance() {
         while true {
             let action: Action = state.withLock { state in
-                if state.outcome != nil { return .wait }
+                if state.outcome != nil {
+                    return .wait
+                }
                 switch state.work {
                 case .read(var read):
                     let step = read.next()
@@ -104,45 +134,70 @@ final class QuorumCall: Sendable {
                 }
             }
             switch action {
-            case .wait: return
-            case .finish(let outcome): return finish(outcome)
-            case .again: break
-            case .query(let voters): for voter in voters { query(voter) }
-            case .fetchValue(let voter): fetch(from: voter)
-            case .store(let stamp, let content, let voters): for voter in voters { store(content, stamp, at: voter) }
+            case .wait:
+                return
+            case .finish(let outcome):
+                return finish(outcome)
+            case .again:
+                break
+            case .query(let voters):
+                for voter in voters {
+                    query(voter)
+                }
+            case .fetchValue(let voter):
+                fetch(from: voter)
+            case .store(let stamp, let content, let voters):
+                for voter in voters {
+                    store(content, stamp, at: voter)
+                }
             }
         }
     }
 
     private func action(_ step: QuorumRead.Step, version: UInt64, _ values: [Int: FoundValue]) -> Action {
         switch step {
-        case .query(let voters): return .query(voters)
-        case .fetchValue(let voter): return .fetchValue(voter)
+        case .query(let voters):
+            return .query(voters)
+        case .fetchValue(let voter):
+            return .fetchValue(voter)
         case .write(let stamp, let voters):
             // This is a read repair. Tombstones and expired entries have no value, so both are sent as removals.
             let found = values.values.first { $0.stamp == stamp }
             cluster.counters.add(.writeBacks, UInt64(voters.count))
             let removal = Content.tombstone(version: cache.types.isVersioned ? version : nil)
             return .store(
-                stamp, found.map { .value($0.bytes, ttl: cache.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal, to: voters)
-        case .wait: return .wait
-        case .hit(_, let voter): return .finish(values[voter].map { .hit($0) } ?? .noQuorum(nil))
-        case .miss(let stamp): return .finish(.miss(latestKnownStamp: stamp))
-        case .noQuorum: return .finish(.noQuorum(nil))
+                stamp,
+                found.map { .value($0.bytes, ttl: cache.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal,
+                to: voters
+            )
+        case .wait:
+            return .wait
+        case .hit(_, let voter):
+            return .finish(values[voter].map { .hit($0) } ?? .noQuorum(nil))
+        case .miss(let stamp):
+            return .finish(.miss(latestKnownStamp: stamp))
+        case .noQuorum:
+            return .finish(.noQuorum(nil))
         }
     }
 
     private func action(_ write: inout QuorumWrite, _ content: Content) -> Action {
         switch write.next() {
-        case .query(let voters): return .query(voters)
+        case .query(let voters):
+            return .query(voters)
         case .makeStamp(let stamp):
             write.setStamp(cluster.makeStamp(above: stamp))
             return .again
-        case .write(let stamp): return .store(stamp, content, to: Array(voters.indices))
-        case .wait: return .wait
-        case .done(let stamp): return .finish(.stored(stamp))
-        case .noQuorum: return .finish(.noQuorum(write.stamp))
-        case .unstorable(let stamp): return .finish(.dropped(stamp))
+        case .write(let stamp):
+            return .store(stamp, content, to: Array(voters.indices))
+        case .wait:
+            return .wait
+        case .done(let stamp):
+            return .finish(.stored(stamp))
+        case .noQuorum:
+            return .finish(.noQuorum(write.stamp))
+        case .unstorable(let stamp):
+            return .finish(.dropped(stamp))
         }
     }
 
@@ -177,13 +232,17 @@ final class QuorumCall: Sendable {
                 return write.queryRemainingVoters()
             }
         }
-        for voter in remaining { query(voter) }
+        for voter in remaining {
+            query(voter)
+        }
     }
 
     /// Fetches the value from a voter. This runs in a task, because a large value may have to queue. ``finish(_:)`` cancels the task.
     private func fetch(from voter: Int) {
         let other = voters[voter]
-        if other == cluster.me { return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: true)) }
+        if other == cluster.me {
+            return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: true))
+        }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
             // The task cannot finish before its ID is stored, because its last step takes this lock.
@@ -193,7 +252,9 @@ final class QuorumCall: Sendable {
             }
             return state.fetching != nil
         }
-        if !isFetching { handleReadResponse(voter, nil) }
+        if !isFetching {
+            handleReadResponse(voter, nil)
+        }
     }
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
@@ -202,7 +263,9 @@ final class QuorumCall: Sendable {
         }
         cluster.counters.add(.copiesSent)
         let message = cache.message(.quorumStore(strict.quorumSizes, placement: placement, stamp), key: key.bytes, content: content)
-        if content.large != nil { return store(large: message, stamp, at: voter) }
+        if content.large != nil {
+            return store(large: message, stamp, at: voter)
+        }
         call(voter, message, deadline: deadline) { [self] in handleStoreResponse(voter, stamp, $0.status) }
     }
 
@@ -215,9 +278,14 @@ final class QuorumCall: Sendable {
                 isRead ? cluster.defaultTimeout : RequestTimeout(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
             handleStoreResponse(
-                voter, stamp, checked(await cluster.call(other, message, timeout: callTimeout, isAbandoned: isDecided), of: other).status)
+                voter,
+                stamp,
+                checked(await cluster.call(other, message, timeout: callTimeout, isAbandoned: isDecided), of: other).status
+            )
         }
-        if started == nil { handleStoreResponse(voter, stamp, nil) }
+        if started == nil {
+            handleStoreResponse(voter, stamp, nil)
+        }
     }
 
     private func read(_ value: Request.WantedValue) -> Message {
@@ -228,9 +296,13 @@ final class QuorumCall: Sendable {
     private func call(_ voter: Int, _ message: Message, deadline: Int64, completion: @escaping @Sendable (Response) -> Void) {
         let other = voters[voter]
         cluster.counters.add(.peerRequests)
-        guard let connection = cluster.directory.connection(to: other) else { return completion(.unanswered(.unreachable)) }
+        guard let connection = cluster.directory.connection(to: other) else {
+            return completion(.unanswered(.unreachable))
+        }
         connection.call(message, until: deadline) { [self] response in
-            if case .unanswered = response { cluster.counters.add(.peerErrors) }
+            if case .unanswered = response {
+                cluster.counters.add(.peerErrors)
+            }
             completion(checked(response, of: other))
         }
     }
@@ -239,10 +311,14 @@ final class QuorumCall: Sendable {
     private func checked(_ response: Response, of other: PeerID) -> Response {
         var stamp = Stamp.zero
         switch response {
-        case .notOwner: cluster.synchronize(with: other)
-        case .value(let found, _, _): stamp = found.stamp
-        case .vote(let vote): stamp = vote.latestKnownStamp
-        default: break
+        case .notOwner:
+            cluster.synchronize(with: other)
+        case .value(let found, _, _):
+            stamp = found.stamp
+        case .vote(let vote):
+            stamp = vote.latestKnownStamp
+        default:
+            break
         }
         return cluster.clock.accepts(stamp) ? response : .rejected(.clockSkew)
     }
@@ -253,12 +329,20 @@ final class QuorumCall: Sendable {
     private var isCurrent: Bool { cluster.routing.digest == placement }
 
     private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {
-        guard isCurrent else { return finish(.noQuorum(stamp)) }
+        guard isCurrent else {
+            return finish(.noQuorum(stamp))
+        }
         state.withLock { state in
             switch state.work {
             case .read(var read):
-                if let voterState { read.answered(voter, voterState.response) } else { read.failed(voter) }
-                if let found = voterState?.found { state.values[voter] = found }
+                if let voterState {
+                    read.answered(voter, voterState.response)
+                } else {
+                    read.failed(voter)
+                }
+                if let found = voterState?.found {
+                    state.values[voter] = found
+                }
                 state.work = .read(read)
             case .write(var write, let content):
                 if let voterState {
@@ -273,23 +357,35 @@ final class QuorumCall: Sendable {
     }
 
     private func handleStoreResponse(_ voter: Int, _ stamp: Stamp, _ status: ResponseStatus?) {
-        guard isCurrent else { return finish(.noQuorum(self.stamp)) }
+        guard isCurrent else {
+            return finish(.noQuorum(self.stamp))
+        }
         state.withLock { state in
             switch state.work {
             case .read(var read):
                 switch status {
-                case .ok, .superseded: read.acked(voter, stamp)
-                case .forgotten where !cache.types.isVersioned: read.acked(voter, stamp)
-                default: read.failed(voter)
+                case .ok, .superseded:
+                    read.acked(voter, stamp)
+                case .forgotten where !cache.types.isVersioned:
+                    read.acked(voter, stamp)
+                default:
+                    read.failed(voter)
                 }
                 state.work = .read(read)
             case .write(var write, let content):
                 // A voter may drop a write instead of storing it. A dropped value does not count towards the quorum. A dropped removal does
                 // count, because it still takes effect.
                 switch status {
-                case .ok, .superseded: write.acked(voter)
-                case .forgotten: if content.isRemoval { write.acked(voter) } else { write.recordUnstorable(voter) }
-                default: write.refused(voter)
+                case .ok, .superseded:
+                    write.acked(voter)
+                case .forgotten:
+                    if content.isRemoval {
+                        write.acked(voter)
+                    } else {
+                        write.recordUnstorable(voter)
+                    }
+                default:
+                    write.refused(voter)
                 }
                 state.work = .write(write, content)
             }
@@ -303,15 +399,20 @@ struct VoterState: Sendable {
     var response: QuorumRead.Response
     var found: FoundValue?
 
-    init(_ response: QuorumRead.Response, found: FoundValue?) { (self.response, self.found) = (response, found) }
+    init(_ response: QuorumRead.Response, found: FoundValue?) {
+        self.response = response
+        self.found = found
+    }
 
     /// Returns `nil` if the response is not a vote.
     init?(_ response: Response, _ cache: UntypedCache) {
         switch response {
         case .value(let found, _, _):
             self.init(.init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)
-        case .vote(let vote): self.init(vote, found: nil)
-        default: return nil
+        case .vote(let vote):
+            self.init(vote, found: nil)
+        default:
+            return nil
         }
     }
 }

@@ -10,7 +10,8 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Attempts
 
-    private static let minBackoff = Duration.milliseconds(5), maxBackoff = Duration.milliseconds(100)
+    private static let minBackoff = Duration.milliseconds(5)
+    private static let maxBackoff = Duration.milliseconds(100)
 
     private func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
         let voterIDs = routing.replicas(hash, copies: quorumSizes.copies)
@@ -21,13 +22,20 @@ struct StrictCache: Consistency, KeyHolder {
 
     /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
     private func withQuorumRetries<R>(
-        on hash: UInt64, deadline: Int64, _ attempt: (Routing, [PeerID]) async throws -> R?
+        on hash: UInt64,
+        deadline: Int64,
+        _ attempt: (Routing, [PeerID]) async throws -> R?
     ) async throws -> R? {
         var backoff = Self.minBackoff
         while true {
-            let routing = cluster.routing, voters = voters(of: hash, routing)
-            if cluster.isObserver { await cluster.connectIfNeeded(voters) }
-            if voters.count >= quorumSizes.votersMin, let result = try await attempt(routing, voters) { return result }
+            let routing = cluster.routing
+            let voters = voters(of: hash, routing)
+            if cluster.isObserver {
+                await cluster.connectIfNeeded(voters)
+            }
+            if voters.count >= quorumSizes.votersMin, let result = try await attempt(routing, voters) {
+                return result
+            }
             guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
             // Back off to give the peers time to agree on the voters.
             try await ClusterClock.sleep(for: backoff)
@@ -47,43 +55,61 @@ struct StrictCache: Consistency, KeyHolder {
     func read(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
         guard let (outcome, _) = try await readByQuorum(key, responsesMin: quorumSizes.readFrom) else {
             cache.history.record(key.hash, .absent, .ownerLost)
-            if cache.loader != nil || callerCanLoad { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) }
+            if cache.loader != nil || callerCanLoad {
+                return try await cache.loadLocally(key, callerCanLoad: callerCanLoad)
+            }
             throw noQuorum(to: "read")
         }
         guard case .miss(let known) = outcome else {
-            guard case .hit(let found) = outcome else { return .found(nil) }
-            if cache.isDue(key.hash, found) { requestRefresh(key, found.stamp) }
+            guard case .hit(let found) = outcome else {
+                return .found(nil)
+            }
+            if cache.isDue(key.hash, found) {
+                requestRefresh(key, found.stamp)
+            }
             return .found(found)
         }
         // Voters do not report the reason for a miss.
         cache.history.record(key.hash, .absent)
-        guard cache.loader != nil || callerCanLoad else { return .found(nil) }
+        guard cache.loader != nil || callerCanLoad else {
+            return .found(nil)
+        }
         let routing = cluster.routing
-        guard let owner = routing.owner(key.hash) else { return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad) }
+        guard let owner = routing.owner(key.hash) else {
+            return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
+        }
         if owner == cluster.me {
-            if let result = try cache.result(of: await cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad)) { return result }
+            if let result = try cache.result(of: await cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad)) {
+                return result
+            }
             return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
         }
         let message = cache.message(.get(loadedBy: callerCanLoad ? .caller : .owner, known: known), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
         cache.history.record(key.hash, ifMissed: response)
         switch response {
-        case .value(let found, _, _): return .found(found)
-        case .absent(_, _, let ttl): return cache.absentOutcome(ttlMilliseconds: ttl)
-        case .load(let number, let old, let miss): return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
+        case .value(let found, _, _):
+            return .found(found)
+        case .absent(_, _, let ttl):
+            return cache.absentOutcome(ttlMilliseconds: ttl)
+        case .load(let number, let old, let miss):
+            return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
             cache.history.record(key.hash, .absent, .ownerLost)
             fallthrough
         case .notOwner, .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return try await loadLocally(key, known: known, callerCanLoad: callerCanLoad)
-        default: throw cache.error(of: response, from: owner)
+        default:
+            throw cache.error(of: response, from: owner)
         }
     }
 
     /// Runs the local loader because the owner cannot load the key. If the loader fails, falls back to an expired value from one of the
     /// voters. That value must have the stamp `known`, which is the newest stamp that the quorum reported.
     private func loadLocally(_ key: HashedKey, known: Stamp, callerCanLoad: Bool) async throws -> ReadOutcome {
-        do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
+        do {
+            return try await cache.loadLocally(key, callerCanLoad: callerCanLoad)
+        } catch {
             guard cache.staleWindow > 0 else { throw error }
             for voter in voters(of: key.hash, cluster.routing) {
                 var found: FoundValue?
@@ -93,7 +119,9 @@ struct StrictCache: Consistency, KeyHolder {
                     found = stored
                 }
                 guard let found, found.stamp == known else { continue }
-                if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
+                if found.ttlMilliseconds == 0 {
+                    cache.counters.add(.expiredHits)
+                }
                 return .found(found)
             }
             throw error
@@ -101,31 +129,47 @@ struct StrictCache: Consistency, KeyHolder {
     }
 
     /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
-    func expired(_ key: HashedKey) async -> FoundValue? { nil }
+    func expired(_ key: HashedKey) async -> FoundValue? {
+        nil
+    }
 
     /// Asks the key's owner to reload a value that is due for a refresh. Going through the owner lets all readers share one load.
     private func requestRefresh(_ key: HashedKey, _ stamp: Stamp) {
         guard let owner = cluster.routing.owner(key.hash) else { return }
-        if owner == cluster.me { return cache.refresh(key, above: stamp) }
+        if owner == cluster.me {
+            return cache.refresh(key, above: stamp)
+        }
         cluster.post(cache.message(.refresh(above: stamp), key: key.bytes), to: owner)
     }
 
     /// Returns the local entry only if its stamp is `known`. That is the newest stamp that the voters reported to the reader.
     func cachedFallback(_ key: HashedKey, known: Stamp) -> CachedFallback? {
         guard key.withView(cache.storedInfo)?.stamp == known, let fallback = cache.cachedFallback(key) else { return nil }
-        if case .value(let found) = fallback, found.stamp != known { return nil }
+        if case .value(let found) = fallback, found.stamp != known {
+            return nil
+        }
         return fallback
     }
 
     /// Leaves all keys to be read individually, because quorum reads are not batched.
-    func readMany(_ keys: KeyList) async throws -> [BatchResult] { Array(repeating: .unresolved, count: keys.count) }
+    func readMany(_ keys: KeyList) async throws -> [BatchResult] {
+        Array(repeating: .unresolved, count: keys.count)
+    }
 
     /// Always returns `false`, because a single voter may have missed a write.
-    func isLocalReplicaUsable(_ hash: UInt64) -> Bool { false }
+    func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
+        false
+    }
 
     func readCached(_ key: HashedKey) async throws -> FoundValue? {
-        guard let (outcome, _) = try await readByQuorum(key, responsesMin: quorumSizes.readFrom) else { throw noQuorum(to: "read") }
-        return if case .hit(let found) = outcome { found } else { nil }
+        guard let (outcome, _) = try await readByQuorum(key, responsesMin: quorumSizes.readFrom) else {
+            throw noQuorum(to: "read")
+        }
+        return if case .hit(let found) = outcome {
+            found
+        } else {
+            nil
+        }
     }
 
     /// Reads a key, retrying until a quorum has responded.
@@ -137,9 +181,12 @@ struct StrictCache: Consistency, KeyHolder {
             let read = QuorumRead(quorumSizes, voters: voters.count, responsesMin: responsesMin)
             let outcome = await QuorumCall(self, key, .read(read), voters: voters, placement: routing.digest, deadline: deadline).run()
             return switch outcome {
-            case .hit, .miss: (outcome, routing.digest)
-            case .cancelled: throw CancellationError()
-            case .noQuorum, .stored, .dropped: nil
+            case .hit, .miss:
+                (outcome, routing.digest)
+            case .cancelled:
+                throw CancellationError()
+            case .noQuorum, .stored, .dropped:
+                nil
             }
         }
     }
@@ -155,8 +202,10 @@ struct StrictCache: Consistency, KeyHolder {
                 // This read also moves the voters' clocks past the lease's stamp, because every frame carries this peer's clock.
                 guard let (outcome, placement) = try await readByQuorum(key, responsesMin: quorumSizes.leaseQuorum) else { break }
                 switch outcome {
-                case .hit(let found) where found.stamp > lease.replaced: return .value(LoadedValue(found))
-                case .miss(let highest) where highest >= stamp: stamp = cluster.makeStamp(above: highest)
+                case .hit(let found) where found.stamp > lease.replaced:
+                    return .value(LoadedValue(found))
+                case .miss(let highest) where highest >= stamp:
+                    stamp = cluster.makeStamp(above: highest)
                 default:
                     return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
                         newest(key, outcome)
@@ -167,26 +216,43 @@ struct StrictCache: Consistency, KeyHolder {
             }
             // There is no quorum, or the key is being written constantly. Do not store the loaded value, because it may already be stale.
             return await cache.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .notServing
-        } catch { return .failed(error) }
+        } catch {
+            return .failed(error)
+        }
     }
 
     /// Returns the old value that a load will replace. After a miss, this is the expired local value, unless a voter has a newer stamp.
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
-        case .hit(let found): found
-        case .miss(let known): if case .value(let found) = cachedFallback(key, known: known) { found } else { nil }
-        default: nil
+        case .hit(let found):
+            found
+        case .miss(let known):
+            if case .value(let found) = cachedFallback(key, known: known) {
+                found
+            } else {
+                nil
+            }
+        default:
+            nil
         }
     }
 
     private func fill(_ content: Content, to key: HashedKey, _ lease: Stamp, placement: UInt64) async -> Bool {
-        let routing = cluster.routing, voters = voters(of: key.hash, routing)
+        let routing = cluster.routing
+        let voters = voters(of: key.hash, routing)
         guard routing.digest == placement else { return false }
         let write = QuorumWrite(quorumSizes, voters: voters.count, stamp: lease)
         let outcome = await QuorumCall(
-            self, key, .write(write, content), voters: voters, placement: placement, deadline: quorumDeadline
+            self,
+            key,
+            .write(write, content),
+            voters: voters,
+            placement: placement,
+            deadline: quorumDeadline
         ).run()
-        if case .stored = outcome { return true }
+        if case .stored = outcome {
+            return true
+        }
         cache.counters.add(.fillsForgotten)
         return false
     }
@@ -200,18 +266,28 @@ struct StrictCache: Consistency, KeyHolder {
         let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
             let write = QuorumWrite(quorumSizes, voters: voters.count, stamp: firstStamp)
             let outcome = await QuorumCall(
-                self, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline
+                self,
+                key,
+                .write(write, content),
+                voters: voters,
+                placement: routing.digest,
+                deadline: deadline
             ).run()
             switch outcome {
-            case .stored(let stamp): return stamp
+            case .stored(let stamp):
+                return stamp
             case .dropped:
                 throw EngineError(
                     .indeterminate,
                     "Cache \"\(cache.name)\": fewer than \(quorumSizes.ackedBy) voters stored the value (memory is full, the value expired, or "
-                        + "the cache is not registered there). Reads may return the new value, the previous one, or a miss.")
-            case .noQuorum(let stamp): firstStamp = stamp ?? firstStamp
-            case .cancelled: throw CancellationError()
-            case .hit, .miss: break
+                        + "the cache is not registered there). Reads may return the new value, the previous one, or a miss."
+                )
+            case .noQuorum(let stamp):
+                firstStamp = stamp ?? firstStamp
+            case .cancelled:
+                throw CancellationError()
+            case .hit, .miss:
+                break
             }
             return nil
         }
@@ -219,10 +295,13 @@ struct StrictCache: Consistency, KeyHolder {
             cache.dropNear(key, below: stored)
             return WriteReceipt(stamp: stored, isCacheable: false)
         }
-        if firstStamp == nil { throw noQuorum(to: "write") }
+        if firstStamp == nil {
+            throw noQuorum(to: "write")
+        }
         throw EngineError(
             .indeterminate,
-            "Fewer than \(quorumSizes.ackedBy) voters acknowledged the write in time. It may take effect now, later or never.")
+            "Fewer than \(quorumSizes.ackedBy) voters acknowledged the write in time. It may take effect now, later or never."
+        )
     }
 
     /// Always throws. An update would be a quorum read and then a quorum write, and voters cannot detect another write between the two.
@@ -232,7 +311,9 @@ struct StrictCache: Consistency, KeyHolder {
 
     // MARK: Local votes
 
-    func hasSlot(_ hash: UInt64) -> Bool { cache.store.isStored(Slot(hash: hash)) }
+    func hasSlot(_ hash: UInt64) -> Bool {
+        cache.store.isStored(Slot(hash: hash))
+    }
 
     /// Answers a quorum read that this peer started itself. Returns `nil` if this peer does not vote on the slot.
     func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
@@ -255,9 +336,11 @@ struct StrictCache: Consistency, KeyHolder {
             return .init(latestKnownStamp: cache.latestKnownStamp(key), hasEntry: false)
         }
         return .init(
-            latestKnownStamp: info.stamp, hasEntry: true,
+            latestKnownStamp: info.stamp,
+            hasEntry: true,
             isTombstone: info.isTombstone || cluster.hasExpired(info.withoutStaleWindow(cache.staleWindow).expiry),
-            version: info.sourceVersion)
+            version: info.sourceVersion
+        )
     }
 
     /// Applies a stamped write to the local store, and invalidates the near-cache entry.

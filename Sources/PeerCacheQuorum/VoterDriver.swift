@@ -51,24 +51,36 @@ package final class VoterDriver: Plugin {
 
     /// - Parameter requestPlacement: Asks the engine to deliver the current placement again. It is called in a separate task.
     package init(
-        cluster: Cluster, caches: CacheRegistry, replicator: Replicator, configuration: VoterConfiguration,
+        cluster: Cluster,
+        caches: CacheRegistry,
+        replicator: Replicator,
+        configuration: VoterConfiguration,
         requestPlacement: @escaping @Sendable () -> Void
     ) {
-        (self.cluster, self.caches, self.replicator) = (cluster, caches, replicator)
-        (self.configuration, self.requestPlacement) = (configuration, requestPlacement)
+        self.cluster = cluster
+        self.caches = caches
+        self.replicator = replicator
+        self.configuration = configuration
+        self.requestPlacement = requestPlacement
         state = Lock(State(me: cluster.me))
     }
 
     // MARK: Quorum sizes
 
     /// Returns the vote table for the given quorum sizes, and creates it if needed. Returns `nil` if there are too many tables.
-    package func votes(of sizes: QuorumSizes) -> VoteTable? { knownVotes(of: sizes) ?? state.withLock { add(sizes, to: &$0) } }
+    package func votes(of sizes: QuorumSizes) -> VoteTable? {
+        knownVotes(of: sizes) ?? state.withLock { add(sizes, to: &$0) }
+    }
 
     /// Returns the vote table for the given quorum sizes, or `nil` if there is none yet. This does not wait for the machines.
-    func knownVotes(of sizes: QuorumSizes) -> VoteTable? { summary.withLock { $0.votes.first { $0.quorumSizes == sizes } } }
+    func knownVotes(of sizes: QuorumSizes) -> VoteTable? {
+        summary.withLock { $0.votes.first { $0.quorumSizes == sizes } }
+    }
 
     private func add(_ sizes: QuorumSizes, to state: inout State) -> VoteTable? {
-        if let known = knownVotes(of: sizes) { return known }
+        if let known = knownVotes(of: sizes) {
+            return known
+        }
         guard state.voters.count < Self.quorumSizesMax else { return nil }
         let votes = VoteTable(sizes)
         state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, quorumSizes: sizes, me: state.me)))
@@ -90,9 +102,11 @@ package final class VoterDriver: Plugin {
 
     private func summarize(_ state: State) {
         let new = Summary(
-            votes: state.voters.map(\.votes), nonVotingSlotCount: state.voters.reduce(0) { $0 + $1.machine.nonVotingCount },
+            votes: state.voters.map(\.votes),
+            nonVotingSlotCount: state.voters.reduce(0) { $0 + $1.machine.nonVotingCount },
             pendingHandoffCount: state.voters.reduce(0) { $0 + $1.machine.pendingHandoffCount },
-            isBusy: state.voters.contains { $0.machine.isBusy })
+            isBusy: state.voters.contains { $0.machine.isBusy }
+        )
         summary.withLock { $0 = new }
     }
 
@@ -107,9 +121,14 @@ package final class VoterDriver: Plugin {
                 state.voters.indices.map { (state.voters[$0].votes.quorumSizes, step(input, $0, &state)) }
             }
             placementEffects.withLock { $0 = effects }
-        case .didChangePlacement: for (sizes, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) { send(effects, sizes) }
-        case .newIdentity(let me): startOver(as: me)
-        default: break
+        case .didChangePlacement:
+            for (sizes, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) {
+                send(effects, sizes)
+            }
+        case .newIdentity(let me):
+            startOver(as: me)
+        default:
+            break
         }
     }
 
@@ -127,8 +146,12 @@ package final class VoterDriver: Plugin {
         guard !allSizes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
         executor.execute { [self] in
             self.isTickScheduled.store(false, ordering: .relaxed)
-            if cluster.tasks.isStopped { return }
-            for sizes in allSizes { self.handle(.tick, sizes) }
+            if cluster.tasks.isStopped {
+                return
+            }
+            for sizes in allSizes {
+                self.handle(.tick, sizes)
+            }
             self.cluster.changes.notify()  // Wake a leaving peer, which waits for `pendingHandoffCount` to reach zero.
         }
     }
@@ -139,7 +162,9 @@ package final class VoterDriver: Plugin {
     ///     otherwise a backlog would never shrink.
     ///   - completion: Gets `nil` if the placements differ, the deadline has passed, or there is no room for the request.
     package func respond(
-        _ seal: Seal, _ sizes: QuorumSizes, until deadline: Int64,
+        _ seal: Seal,
+        _ sizes: QuorumSizes,
+        until deadline: Int64,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
         guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
@@ -161,7 +186,9 @@ package final class VoterDriver: Plugin {
         }
         // No local cache has these quorum sizes, but this peer must still vote, using its eviction watermarks. The machine that was just
         // added for this purpose does not know the placement yet. Request the placement, and let the sender retry the seal.
-        if isNew { cluster.tasks.start { self.requestPlacement() } }
+        if isNew {
+            cluster.tasks.start { self.requestPlacement() }
+        }
         return response
     }
 
@@ -189,7 +216,9 @@ package final class VoterDriver: Plugin {
     private func step(_ input: VoterMachine.Input, _ position: Int, _ state: inout State) -> [VoterMachine.Effect] {
         var effects: [VoterMachine.Effect] = []
         state.voters[position].machine.handle(input, now: cluster.clock.now(), into: &effects)
-        if case .placement = input { publish(SlotSet(), &state.voters[position]) }
+        if case .placement = input {
+            publish(SlotSet(), &state.voters[position])
+        }
         if !effects.isEmpty {
             // Strict and primary-backup caches share the store's slots, so the replicator's lock serializes all changes to slots.
             replicator.state.withLock { apply(effects, &state.voters[position], &$0) }
@@ -204,8 +233,10 @@ package final class VoterDriver: Plugin {
         let indices = caches.all.filter { $0.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {
-            case .adopt(let slot): replicator.store.beginTransfer(slot, indices)
-            case .discard(let slot): replicator.discard(slot, replicas, of: indices)
+            case .adopt(let slot):
+                replicator.store.beginTransfer(slot, indices)
+            case .discard(let slot):
+                replicator.discard(slot, replicas, of: indices)
             case .reset(let slot):
                 // Raise the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
                 let stamp = cluster.makeStamp(above: .zero)
@@ -217,9 +248,12 @@ package final class VoterDriver: Plugin {
             case .votes(let slots):
                 var new = slots
                 new.subtract(voter.published)
-                for slot in new.slots { replicator.store.endTransfer(slot) { indices.contains($0) } }
+                for slot in new.slots {
+                    replicator.store.endTransfer(slot) { indices.contains($0) }
+                }
                 publish(slots, &voter)
-            case .call, .synchronize: break
+            case .call, .synchronize:
+                break
             }
         }
     }
@@ -233,14 +267,23 @@ package final class VoterDriver: Plugin {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
-                let executor = if case .pull = request { transferExecutor } else { executor }
+                let executor =
+                    if case .pull = request {
+                        transferExecutor
+                    } else {
+                        executor
+                    }
                 let task = cluster.tasks.start(on: executor) {
                     self.handle(.answered(id, await self.send(request, sizes, of: other)), sizes)
                 }
                 // Too many tasks are running, so the machine has to ask again later.
-                if task == nil { handle(.answered(id, .none), sizes) }
-            case .synchronize(let other): cluster.synchronize(with: other)
-            case .adopt, .discard, .votes, .reset: break
+                if task == nil {
+                    handle(.answered(id, .none), sizes)
+                }
+            case .synchronize(let other):
+                cluster.synchronize(with: other)
+            case .adopt, .discard, .votes, .reset:
+                break
             }
         }
     }
@@ -250,7 +293,9 @@ package final class VoterDriver: Plugin {
         case .seal(let seal):
             let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, sizes))
             let response = await cluster.call(other, message, timeout: Replicator.transferTimeout)
-            if case .notOwner = response { return .placementMismatch }
+            if case .notOwner = response {
+                return .placementMismatch
+            }
             guard case .body(let body) = response else { return .none }
             let decoded = body.withUnsafeReadableBytes { bytes in
                 try? PayloadDecoder.sealAnswer(bytes, clearWatermark: replicator.clear)

@@ -25,7 +25,9 @@ package struct VoterServer: Plugin {
     private var cluster: Cluster { voters.cluster }
 
     package init(voters: VoterDriver, callers: RemoteCallers, hashKey: HashKey) {
-        (self.voters, self.callers, self.hashKey) = (voters, callers, hashKey)
+        self.voters = voters
+        self.callers = callers
+        self.hashKey = hashKey
     }
 
     package func handleRequest(_ message: IncomingMessage) -> Bool {
@@ -35,16 +37,21 @@ package struct VoterServer: Plugin {
             ballot.cache?.sampleForAudit(ballot.hash)
             read(message, value, ballot)
         case .quorumStore(let sizes, let placement, let stamp):
-            if let ballot = ballot(message, sizes, placement) { store(message, stamp, ballot) }
-        case .seal(let placement): seal(message, under: placement)
-        default: return false
+            if let ballot = ballot(message, sizes, placement) {
+                store(message, stamp, ballot)
+            }
+        case .seal(let placement):
+            seal(message, under: placement)
+        default:
+            return false
         }
         return true
     }
 
     /// Returns the context for voting on a request. If this peer cannot vote on it, this refuses the request and returns `nil`.
     private func ballot(_ message: IncomingMessage, _ sizes: QuorumSizes?, _ placement: UInt64) -> Ballot? {
-        let reply = message.reply, cache = voters.caches[message.cache]
+        let reply = message.reply
+        let cache = voters.caches[message.cache]
         guard let sizes, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == sizes }) ?? true else {
             reply.reject(sizes == nil ? .malformed : .incompatible)
             return nil
@@ -65,12 +72,15 @@ package struct VoterServer: Plugin {
     }
 
     private func read(_ message: IncomingMessage, _ value: Request.WantedValue, _ ballot: Ballot) {
-        guard ballot.isVoting else { return ballot.reply.send(abstention(under: ballot.placement)) }
+        guard ballot.isVoting else {
+            return ballot.reply.send(abstention(under: ballot.placement))
+        }
         guard let cache = ballot.cache else {
             // The cache is not registered here, so vote with the bucket's watermark, as if every entry had been evicted.
             return cast(
                 .vote(.init(latestKnownStamp: voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash)), hasEntry: false)),
-                ballot)
+                ballot
+            )
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
         if value != .none, request.respondWithStoredValue(onlyIfSmall: value == .ifSmall, else: .abstained, if: { ballot.isVoting }) {
@@ -89,7 +99,10 @@ package struct VoterServer: Plugin {
         var result = WriteResult.discarded
         if let cache = ballot.cache {
             result = StrictCache(cache: cache, votes: ballot.votes).store(
-                message.content, to: KeyView(bytes: message.key, hash: ballot.hash), stamp: stamp)
+                message.content,
+                to: KeyView(bytes: message.key, hash: ballot.hash),
+                stamp: stamp
+            )
         } else {
             voters.replicator.store.raiseWatermark(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
         }
@@ -101,10 +114,15 @@ package struct VoterServer: Plugin {
     }
 
     private func seal(_ message: IncomingMessage, under placement: UInt64) {
-        let reply = message.reply, replicator = voters.replicator
-        guard let (seal, sizes) = try? PayloadDecoder.seal(message.body, placement: placement) else { return reply.reject(.malformed) }
+        let reply = message.reply
+        let replicator = voters.replicator
+        guard let (seal, sizes) = try? PayloadDecoder.seal(message.body, placement: placement) else {
+            return reply.reject(.malformed)
+        }
         voters.respond(seal, sizes, until: message.deadline) { [cluster] response in
-            guard let response else { return reply.send(cluster.notOwner) }
+            guard let response else {
+                return reply.send(cluster.notOwner)
+            }
             let bytes = PayloadEncoder.sealAnswer(response, clearWatermarks: replicator.slotExchange.clearedCaches)
             reply.send(.body(ByteBuffer(bytes: bytes)))
         }

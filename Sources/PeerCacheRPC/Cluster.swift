@@ -6,7 +6,8 @@ package final class Cluster: Sendable {
     package let isObserver: Bool
     package let requestTimeout: Duration
     /// The maximum size of a value in bytes. The description names the setting that imposes this limit, and appears in error messages.
-    package let valueBytesMax: Int, valueLimitDescription: String
+    package let valueBytesMax: Int
+    package let valueLimitDescription: String
     package let clock: ClusterClock
     package let logger: Logger
     /// Signals a change to the lifecycle phase, the member list, the placement, a connection or a slot's state.
@@ -22,11 +23,22 @@ package final class Cluster: Sendable {
     package let defaultTimeout: RequestTimeout
 
     package init(
-        name: String, me: PeerID, isObserver: Bool, requestTimeout: Duration, valueBytesMax: Int, valueLimitDescription: String,
-        clock: ClusterClock, logger: Logger
+        name: String,
+        me: PeerID,
+        isObserver: Bool,
+        requestTimeout: Duration,
+        valueBytesMax: Int,
+        valueLimitDescription: String,
+        clock: ClusterClock,
+        logger: Logger
     ) {
-        (self.name, self.isObserver, self.requestTimeout, self.clock, self.logger) = (name, isObserver, requestTimeout, clock, logger)
-        (self.valueBytesMax, self.valueLimitDescription) = (valueBytesMax, valueLimitDescription)
+        self.name = name
+        self.isObserver = isObserver
+        self.requestTimeout = requestTimeout
+        self.clock = clock
+        self.logger = logger
+        self.valueBytesMax = valueBytesMax
+        self.valueLimitDescription = valueLimitDescription
         defaultTimeout = RequestTimeout(requestTimeout)
         lifecycle = PeerLifecycle(changes: changes, startTimeout: requestTimeout, logger: logger)
         directory = ConnectionDirectory(changes: changes)
@@ -44,7 +56,9 @@ package final class Cluster: Sendable {
     package var notOwner: Response { .notOwner(placement: routing.digest) }
 
     /// Asks another peer for its member list.
-    package func synchronize(with peer: PeerID) { lifecycle.transport?.synchronize(with: peer) }
+    package func synchronize(with peer: PeerID) {
+        lifecycle.transport?.synchronize(with: peer)
+    }
 
     // MARK: Requests
 
@@ -53,25 +67,46 @@ package final class Cluster: Sendable {
     ///   - failsIfUnresponsive: Whether to fail immediately if the peer is known to be unresponsive. Use it when another peer can answer.
     ///   - isAbandoned: Returns `true` if a large value that is still queued for sending is no longer needed.
     package func call(
-        _ other: PeerID, _ message: Message, timeout limit: RequestTimeout, failsIfUnresponsive: Bool = false,
+        _ other: PeerID,
+        _ message: Message,
+        timeout limit: RequestTimeout,
+        failsIfUnresponsive: Bool = false,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Response {
         counters.add(.peerRequests)
-        if isObserver, !isConnected(to: other) { await connectIfNeeded([other]) }
+        if isObserver, !isConnected(to: other) {
+            await connectIfNeeded([other])
+        }
         guard let connection = directory.connection(to: other) else {
             counters.add(.peerErrors)
             return .unanswered(.unreachable)
         }
-        let now = ClusterClock.monotonicNanoseconds, timeout = limit.timeout(at: now)
+        let now = ClusterClock.monotonicNanoseconds
+        let timeout = limit.timeout(at: now)
         // Fail fast once the deadline has passed. Otherwise, each remaining key of a batch would wait for an unresponsive peer.
         let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
-        let mustSend = if case .replicate = message.request { true } else { false }
+        let mustSend =
+            if case .replicate = message.request {
+                true
+            } else {
+                false
+            }
         // A rate limiter must return a decision even to a cancelled caller, and only the owner's decision is exact.
-        let ignoresCancellation = if case .takeFromRateLimit = message.request { true } else { false }
+        let ignoresCancellation =
+            if case .takeFromRateLimit = message.request {
+                true
+            } else {
+                false
+            }
         var measured = MeasuredCall(connection, startedAt: now, cluster: name)
         let result = await connection.call(
-            nowNanoseconds: now, deadlineNanoseconds: now &+ timeout, large: message.content?.large, mustSend: mustSend,
-            ignoresCancellation: ignoresCancellation, isAbandoned: isAbandoned, failsFastIfUnresponsive: failsIfUnresponsive,
+            nowNanoseconds: now,
+            deadlineNanoseconds: now &+ timeout,
+            large: message.content?.large,
+            mustSend: mustSend,
+            ignoresCancellation: ignoresCancellation,
+            isAbandoned: isAbandoned,
+            failsFastIfUnresponsive: failsIfUnresponsive,
             silenceLimit: limit.silenceLimit(at: now)
         ) { id, frames in
             measured.encode(into: &frames) {
@@ -79,13 +114,17 @@ package final class Cluster: Sendable {
             }
         }
         measured.end(result, callDurations)
-        if case .failure(let error) = result, error != .cancelled { counters.add(.peerErrors) }
+        if case .failure(let error) = result, error != .cancelled {
+            counters.add(.peerErrors)
+        }
         return Response(result, to: measured.kind)
     }
 
     /// Sends a request without waiting for a response. Returns false if there is no connection or its queue is full.
     @discardableResult
-    package func post(_ message: Message, to other: PeerID) -> Bool { directory.connection(to: other)?.post(message) ?? false }
+    package func post(_ message: Message, to other: PeerID) -> Bool {
+        directory.connection(to: other)?.post(message) ?? false
+    }
 
     /// Sends a request to all other members in the placement, and returns whether all of them acknowledged it.
     package func broadcast(_ message: Message) async -> Bool {
@@ -101,7 +140,9 @@ package final class Cluster: Sendable {
     /// Sends a request and returns whether it was acknowledged. A `notOwner` response also triggers an exchange of member lists.
     package func isAcknowledged(_ message: Message, by other: PeerID, within timeout: RequestTimeout) async -> Bool {
         let status = await call(other, message, timeout: timeout).status
-        if status == .notOwner { synchronize(with: other) }
+        if status == .notOwner {
+            synchronize(with: other)
+        }
         return status == .ok
     }
 
@@ -110,8 +151,12 @@ package final class Cluster: Sendable {
     /// Opens any missing connections to `peers`. Observers need this because they open most connections on demand.
     package func connectIfNeeded(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
-        for peer in missing { lifecycle.transport?.connect(to: peer) }
-        for peer in missing { await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500)) }
+        for peer in missing {
+            lifecycle.transport?.connect(to: peer)
+        }
+        for peer in missing {
+            await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500))
+        }
     }
 
     /// How long a replica keeps serving reads after it loses its connection to the owner. A failed owner is usually declared dead within
@@ -125,15 +170,21 @@ package final class Cluster: Sendable {
     }
 
     /// Returns whether requests can be sent to the peer. A killed peer's connection stays in the directory briefly, but rejects calls.
-    func isConnected(to other: PeerID) -> Bool { directory.connection(to: other)?.acceptsRequests ?? false }
+    func isConnected(to other: PeerID) -> Bool {
+        directory.connection(to: other)?.acceptsRequests ?? false
+    }
 
     /// Waits until the placement changes or a connection to the peer is available. Returns `false` on timeout.
     @discardableResult
     package func waitForConnection(to other: PeerID?, orChangeOf digest: UInt64, within timeout: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
-        if isObserver, let other, !isConnected(to: other) { lifecycle.transport?.connect(to: other) }
+        if isObserver, let other, !isConnected(to: other) {
+            lifecycle.transport?.connect(to: other)
+        }
         return await changes.wait(until: deadline) {
-            if routing.digest != digest { return true }
+            if routing.digest != digest {
+                return true
+            }
             guard let other else { return false }
             return isConnected(to: other) || tasks.isStopped
         }
@@ -150,9 +201,13 @@ extension PeerConnection {
     /// Sends a small request without starting a task. `completion` may run on any thread.
     /// - Parameter deadline: In monotonic nanoseconds.
     package func call(
-        _ message: Message, until deadline: Int64, ignoresRequestLimit: Bool = false, completion: @escaping @Sendable (Response) -> Void
+        _ message: Message,
+        until deadline: Int64,
+        ignoresRequestLimit: Bool = false,
+        completion: @escaping @Sendable (Response) -> Void
     ) {
-        let now = ClusterClock.monotonicNanoseconds, kind = message.kind
+        let now = ClusterClock.monotonicNanoseconds
+        let kind = message.kind
         call(nowNanoseconds: now, deadlineNanoseconds: deadline, ignoresRequestLimit: ignoresRequestLimit) {
             completion(Response($0, to: kind))
         } _: { id, frames in

@@ -56,13 +56,19 @@ package struct RequestTimeout: Sendable {
     }
 
     /// Returns the timeout in nanoseconds for a request that is sent at `now`, which is a monotonic time.
-    package func timeout(at now: Int64) -> Int64 { min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds)) }
+    package func timeout(at now: Int64) -> Int64 {
+        min(nanoseconds, max(deadline &- now, Self.minimumNanoseconds))
+    }
 
     /// Returns how long to wait if nothing at all arrives from the other peer, in nanoseconds.
-    func silenceLimit(at now: Int64) -> Int64? { silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) } }
+    func silenceLimit(at now: Int64) -> Int64? {
+        silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) }
+    }
 
     /// Converts a timeout to the unit of the wire format, rounding up.
-    package static func milliseconds(of nanoseconds: Int64) -> UInt32 { UInt32(clamping: (nanoseconds + 999_999) / 1_000_000) }
+    package static func milliseconds(of nanoseconds: Int64) -> UInt32 {
+        UInt32(clamping: (nanoseconds + 999_999) / 1_000_000)
+    }
 }
 
 extension Cluster {
@@ -70,7 +76,9 @@ extension Cluster {
     package var callTimeout: Int64 { max(defaultTimeout.nanoseconds, CallerOperation.minimumTimeout) }
 
     /// Returns the deadline of an operation that begins now.
-    package func makeDeadline() -> Deadline { makeDeadline(at: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit)) }
+    package func makeDeadline() -> Deadline {
+        makeDeadline(at: min(ClusterClock.monotonicNanoseconds + callTimeout, Deadline.limit))
+    }
 
     package func makeDeadline(at nanoseconds: Int64) -> Deadline {
         Deadline(nanoseconds: nanoseconds, requestTimeout: defaultTimeout.nanoseconds)

@@ -3,10 +3,15 @@ package struct EngineError: CodedError, CustomStringConvertible {
     package let kind: ErrorKind
     package let message: String
     package let underlying: (any Error)?
-    package let file: String, line: Int
+    package let file: String
+    package let line: Int
 
     package init(_ kind: ErrorKind, _ message: String, underlying: (any Error)? = nil, file: String = #fileID, line: Int = #line) {
-        (self.kind, self.message, self.underlying, self.file, self.line) = (kind, message, underlying, file, line)
+        self.kind = kind
+        self.message = message
+        self.underlying = underlying
+        self.file = file
+        self.line = line
     }
 
     package var description: String {
@@ -29,9 +34,23 @@ extension Error {
 
 /// The internal counterpart of `PeerCacheError.Code`.
 package enum ErrorKind: Int, CaseIterable, Sendable {
-    case invalidConfiguration, notRunning, alreadyRunning, addressUnavailable, keyTooLong, valueTooLarge, incompatibleCache
-    case loadFailed, loadTimedOut, encodingFailed, overloaded, indeterminate, quorumUnavailable, peerUnreachable
-    case duplicateIdentity, shuttingDown, ambiguousKeys
+    case invalidConfiguration
+    case notRunning
+    case alreadyRunning
+    case addressUnavailable
+    case keyTooLong
+    case valueTooLarge
+    case incompatibleCache
+    case loadFailed
+    case loadTimedOut
+    case encodingFailed
+    case overloaded
+    case indeterminate
+    case quorumUnavailable
+    case peerUnreachable
+    case duplicateIdentity
+    case shuttingDown
+    case ambiguousKeys
 
     /// The kinds of error that cache operations can throw. Only `run()` throws the other kinds.
     package static let operationErrors = allCases.filter { ![.alreadyRunning, .addressUnavailable, .duplicateIdentity].contains($0) }

@@ -46,48 +46,78 @@ package final class PeerLifecycle: Sendable {
     /// Whether the peer has joined its cluster or runs alone. This is cheap enough to check on every operation.
     package var isRunning: Bool { isOpen.load(ordering: .acquiring) }
 
-    package var isAlone: Bool { if case .alone = currentPhase { true } else { false } }
+    package var isAlone: Bool {
+        if case .alone = currentPhase {
+            true
+        } else {
+            false
+        }
+    }
 
     /// Whether a test is simulating a crash, in which case the peer stops without notifying the other members.
     package var isKilled: Bool { hasBeenKilled.load(ordering: .relaxed) }
 
-    package func kill() { hasBeenKilled.store(true, ordering: .relaxed) }
+    package func kill() {
+        hasBeenKilled.store(true, ordering: .relaxed)
+    }
 
-    package var isStopped: Bool { phase.withLock { if case .stopped = $0 { true } else { false } } }
+    package var isStopped: Bool {
+        phase.withLock {
+            if case .stopped = $0 {
+                true
+            } else {
+                false
+            }
+        }
+    }
 
     /// The transport, or `nil` if the peer is not listening.
     package var transport: PeerTransport? {
         switch currentPhase {
-        case .idle, .starting, .alone, .stopped: nil
-        case .discovering(let transport, _), .running(let transport), .stopping(let transport, _): transport
+        case .idle, .starting, .alone, .stopped:
+            nil
+        case .discovering(let transport, _), .running(let transport), .stopping(let transport, _):
+            transport
         }
     }
 
     /// Whether the peer has joined its cluster. A peer has joined when its placement includes every peer that it knows of. Before that, its
     /// responses cannot be trusted, because it has no data but believes that it owns every key.
     package var hasJoined: Bool {
-        if isOpen.load(ordering: .acquiring) { return true }
+        if isOpen.load(ordering: .acquiring) {
+            return true
+        }
         return switch currentPhase {
-        case .running, .alone: true
-        case .stopping(_, let hadJoined): hadJoined
-        case .idle, .starting, .discovering, .stopped: false
+        case .running, .alone:
+            true
+        case .stopping(_, let hadJoined):
+            hadJoined
+        case .idle, .starting, .discovering, .stopped:
+            false
         }
     }
 
     // MARK: Transitions
 
-    package func enter(_ next: Phase) { transition { _ in next } }
+    package func enter(_ next: Phase) {
+        transition { _ in next }
+    }
 
     /// Records the call to `run()`. Returns `false` if `run()` was called before, or if the peer has stopped (see `wasStoppedBeforeRun`).
     package func start() -> Bool {
         let didStart = transition { phase in
             switch phase {
-            case .idle: .starting
-            case .alone(isRun: false): .alone(isRun: true)
-            default: nil
+            case .idle:
+                .starting
+            case .alone(isRun: false):
+                .alone(isRun: true)
+            default:
+                nil
             }
         }
-        if didStart { hasRun.store(true, ordering: .releasing) }
+        if didStart {
+            hasRun.store(true, ordering: .releasing)
+        }
         return didStart
     }
 
@@ -98,8 +128,10 @@ package final class PeerLifecycle: Sendable {
         isStopRequested.store(true, ordering: .releasing)
         let neverRuns = transition { phase in
             switch phase {
-            case .idle, .alone(isRun: false): .stopped
-            default: nil
+            case .idle, .alone(isRun: false):
+                .stopped
+            default:
+                nil
             }
         }
         stopSignal.notify()
@@ -107,27 +139,38 @@ package final class PeerLifecycle: Sendable {
     }
 
     /// Waits until a shutdown is requested or the task is cancelled.
-    package func waitForStopRequest() async { await stopSignal.wait { isStopRequested.load(ordering: .acquiring) } }
+    package func waitForStopRequest() async {
+        await stopSignal.wait { isStopRequested.load(ordering: .acquiring) }
+    }
 
-    package func signalStopped() { stopSignal.notify() }
+    package func signalStopped() {
+        stopSignal.notify()
+    }
 
     /// Waits until the peer has stopped or the task is cancelled.
-    package func waitUntilStopped() async { await stopSignal.wait { isStopped } }
+    package func waitUntilStopped() async {
+        await stopSignal.wait { isStopped }
+    }
 
     /// Moves from `discovering` to `running`, or back if `isJoined` is `false`. This has no effect after the peer has begun to stop.
     package func setJoined(_ isJoined: Bool) {
         transition { phase in
             switch phase {
-            case .discovering(let transport, _) where isJoined: .running(transport)
-            case .running(let transport) where !isJoined: .discovering(transport, deadline: nil)
-            default: nil
+            case .discovering(let transport, _) where isJoined:
+                .running(transport)
+            case .running(let transport) where !isJoined:
+                .discovering(transport, deadline: nil)
+            default:
+                nil
             }
         }
     }
 
     package func stop(_ transport: PeerTransport) {
         transition { phase in
-            if case .running = phase { return .stopping(transport, hadJoined: true) }
+            if case .running = phase {
+                return .stopping(transport, hadJoined: true)
+            }
             return .stopping(transport, hadJoined: false)
         }
     }
@@ -139,12 +182,16 @@ package final class PeerLifecycle: Sendable {
             guard let next = next(phase) else { return false }
             phase = next
             switch next {
-            case .running, .alone: isOpen.store(true, ordering: .releasing)
-            case .idle, .starting, .discovering, .stopping, .stopped: isOpen.store(false, ordering: .releasing)
+            case .running, .alone:
+                isOpen.store(true, ordering: .releasing)
+            case .idle, .starting, .discovering, .stopping, .stopped:
+                isOpen.store(false, ordering: .releasing)
             }
             return true
         }
-        if hasChanged { changes.notify() }
+        if hasChanged {
+            changes.notify()
+        }
         return hasChanged
     }
 
@@ -153,12 +200,16 @@ package final class PeerLifecycle: Sendable {
     /// Waits until the peer has joined its cluster. If discovery times out, this returns anyway, so that the caller can use its loader.
     /// - Throws: `.notRunning`, `.shuttingDown` or `CancellationError`.
     package func waitUntilStarted() async throws {
-        if isOpen.load(ordering: .acquiring) { return }
+        if isOpen.load(ordering: .acquiring) {
+            return
+        }
         let waitDeadline = ClusterClock.monotonicNanoseconds &+ startTimeout.nanosecondsSaturating
         while true {
             switch currentPhase {
-            case .running, .alone, .stopping: return
-            case .stopped: throw EngineError(.shuttingDown, "The peer has stopped.")
+            case .running, .alone, .stopping:
+                return
+            case .stopped:
+                throw EngineError(.shuttingDown, "The peer has stopped.")
             case .discovering:
                 guard await changes.wait(until: sharedDeadline(waitDeadline), for: { !isDiscovering }) else {
                     return try Task.checkCancellation()
@@ -173,12 +224,20 @@ package final class PeerLifecycle: Sendable {
         }
     }
 
-    private var isDiscovering: Bool { if case .discovering = currentPhase { true } else { false } }
+    private var isDiscovering: Bool {
+        if case .discovering = currentPhase {
+            true
+        } else {
+            false
+        }
+    }
 
     private var isAboutToStart: Bool {
         switch currentPhase {
-        case .idle, .starting: true
-        case .discovering, .running, .alone, .stopping, .stopped: false
+        case .idle, .starting:
+            true
+        case .discovering, .running, .alone, .stopping, .stopped:
+            false
         }
     }
 
@@ -186,7 +245,9 @@ package final class PeerLifecycle: Sendable {
     private func sharedDeadline(_ callerDeadline: Int64) -> Int64 {
         phase.withLock { phase in
             guard case .discovering(let transport, let shared) = phase else { return callerDeadline }
-            if shared == nil { phase = .discovering(transport, deadline: callerDeadline) }
+            if shared == nil {
+                phase = .discovering(transport, deadline: callerDeadline)
+            }
             return min(callerDeadline, shared ?? callerDeadline)
         }
     }

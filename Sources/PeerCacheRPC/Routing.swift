@@ -18,15 +18,23 @@ package final class Routing: Sendable {
     /// The other members that can receive requests, sorted by ID. This is O(members).
     package var reachableMembers: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
 
-    package func owner(_ hash: UInt64) -> PeerID? { placement.owner(of: Slot(hash: hash)) }
+    package func owner(_ hash: UInt64) -> PeerID? {
+        placement.owner(of: Slot(hash: hash))
+    }
 
-    package func isOwned(_ hash: UInt64) -> Bool { myIndex != nil && placement.ownerIndex(hash: hash) == myIndex }
+    package func isOwned(_ hash: UInt64) -> Bool {
+        myIndex != nil && placement.ownerIndex(hash: hash) == myIndex
+    }
 
     /// Returns whether this peer is one of the slot's first `copies` replicas. This is O(ranks in the placement).
-    package func isReplica(_ slot: Slot, copies: Int) -> Bool { myIndex.map { placement.isReplica($0, of: slot, copies: copies) } ?? false }
+    package func isReplica(_ slot: Slot, copies: Int) -> Bool {
+        myIndex.map { placement.isReplica($0, of: slot, copies: copies) } ?? false
+    }
 
     /// Returns the key's replicas, starting with the owner. A small cluster may have fewer than `copies`.
-    package func replicas(_ hash: UInt64, copies: Int) -> [PeerID] { placement.peers(of: Slot(hash: hash), copies: copies) }
+    package func replicas(_ hash: UInt64, copies: Int) -> [PeerID] {
+        placement.peers(of: Slot(hash: hash), copies: copies)
+    }
 }
 
 /// Holds the current `Routing`. A membership change replaces it off the hot path. Requests only hold a lock briefly to read it.

@@ -28,10 +28,15 @@ public final class RedisPort: Service, Sendable {
         public var options: CacheOptions
 
         /// Creates a database backed by the named cache.
-        public init(cache: String, options: CacheOptions = .init()) { (self.cache, self.options) = (cache, options) }
+        public init(cache: String, options: CacheOptions = .init()) {
+            self.cache = cache
+            self.options = options
+        }
 
         /// Creates a database backed by the named cache, with default options.
-        public init(stringLiteral cache: String) { self.init(cache: cache) }
+        public init(stringLiteral cache: String) {
+            self.init(cache: cache)
+        }
 
         /// The default databases, `redis-0` to `redis-15`, which match the 16 databases of Redis.
         public static let standard = (0..<16).map { Database(cache: "redis-\($0)") }
@@ -62,41 +67,63 @@ public final class RedisPort: Service, Sendable {
     ///   - connectionsMax: The maximum number of connected clients, 1...1,000,000. Further clients receive an error. The default is 4,096.
     /// - Throws: `.invalidConfiguration` if a setting is invalid. The message names the setting, its value and the allowed values.
     public init(
-        _ peer: CachePeer, host: String = "127.0.0.1", port: Int = 6379, password: String? = nil, databases: [Database] = Database.standard,
+        _ peer: CachePeer,
+        host: String = "127.0.0.1",
+        port: Int = 6379,
+        password: String? = nil,
+        databases: [Database] = Database.standard,
         connectionsMax: Int = 4096
     ) throws {
         func check(_ isValid: Bool, _ setting: String, _ value: String, _ allowed: String) throws {
-            if !isValid { throw PeerCacheError(.invalidConfiguration, "RedisPort: \(setting) is \(value); \(allowed)") }
+            if !isValid {
+                throw PeerCacheError(.invalidConfiguration, "RedisPort: \(setting) is \(value); \(allowed)")
+            }
         }
         try check(
-            !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" }, "host", "\"\(host)\"",
-            "use a name or an IP address, for example \"0.0.0.0\"")
+            !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" },
+            "host",
+            "\"\(host)\"",
+            "use a name or an IP address, for example \"0.0.0.0\""
+        )
         try check(0...65_535 ~= port, "port", "\(port)", "use 0 (any free port) or 1...65535")
         try check(1...1_000_000 ~= connectionsMax, "connectionsMax", "\(connectionsMax)", "use 1...1000000")
         try check(1...1024 ~= databases.count, "databases", "a list of \(databases.count)", "specify 1...1024 caches")
         try check(
-            Set(databases.map(\.cache)).count == databases.count, "databases", "a list with a duplicate cache",
-            "specify each cache once")
+            Set(databases.map(\.cache)).count == databases.count,
+            "databases",
+            "a list with a duplicate cache",
+            "specify each cache once"
+        )
         if let password {
             // Report only the length of the password, because error messages end up in logs.
             try check(16...512 ~= password.utf8.count, "password", "\(password.utf8.count) bytes long", "use 16...512 bytes")
         } else {
             try check(
-                Self.isLoopback(host), "password", "not set, but host \"\(host)\" is not a loopback address",
-                "use 16 or more random characters, for example from `openssl rand -hex 16`, or host \"127.0.0.1\"")
+                Self.isLoopback(host),
+                "password",
+                "not set, but host \"\(host)\" is not a loopback address",
+                "use 16 or more random characters, for example from `openssl rand -hex 16`, or host \"127.0.0.1\""
+            )
         }
-        (self.peer, self.host, self.port) = (peer, host, port)
+        self.peer = peer
+        self.host = host
+        self.port = port
         var limits = ServerLimits()
-        (limits.connectionsMax, limits.valueBytesMax, limits.valueLimitMessage) = (
-            connectionsMax, peer.valueBytesMax, peer.valueLimitDescription
-        )
+        limits.connectionsMax = connectionsMax
+        limits.valueBytesMax = peer.valueBytesMax
+        limits.valueLimitMessage = peer.valueLimitDescription
         server = RedisServer(
             databases: databases.map { .init(name: $0.cache, store: CacheStore(cache: ByteCache(peer, $0.cache, options: $0.options))) },
-            password: password, limits: limits, snapshot: { peer.snapshot() })
+            password: password,
+            limits: limits,
+            snapshot: { peer.snapshot() }
+        )
     }
 
     private static func isLoopback(_ host: String) -> Bool {
-        if host == "localhost" { return true }
+        if host == "localhost" {
+            return true
+        }
         guard let address = try? SocketAddress(ipAddress: host, port: 0).ipAddress else { return false }
         return address == "::1" || address.hasPrefix("127.")
     }
@@ -121,10 +148,14 @@ public final class RedisPort: Service, Sendable {
         guard isFirst else {
             throw PeerCacheError(.alreadyRunning, "RedisPort: run() was already called; create a new RedisPort to run again")
         }
-        do { try await listen() } catch {
+        do {
+            try await listen()
+        } catch {
             throw PeerCacheError(
-                .addressUnavailable, "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
-                underlying: error)
+                .addressUnavailable,
+                "RedisPort: cannot listen on \(host), port \(port); use a free port and a local address",
+                underlying: error
+            )
         }
         peer.logger.info("Redis port is open", metadata: ["peercache.address": "\(address ?? "")"])
         peer.monitor(redisPort: self) { [server] in server.counters }
@@ -184,14 +215,18 @@ public final class RedisPort: Service, Sendable {
         try? await listener?.close()
         // Clients blocked in `BLPOP` notice that their session is gone and receive an error.
         server.clients.withLock { $0 = [:] }
-        for connection in connections { connection.pipeline.fireUserInboundEventTriggered(ServerShutdownEvent()) }
+        for connection in connections {
+            connection.pipeline.fireUserInboundEventTriggered(ServerShutdownEvent())
+        }
         let deadline = ClusterClock.monotonicNanoseconds + 2_000_000_000
         while !connections.isEmpty, ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
             try? await ClusterClock.sleep(for: .milliseconds(5))
         }
         await server.commits.close()
         tasks.stop()
-        for connection in connections { connection.close(promise: nil) }
+        for connection in connections {
+            connection.close(promise: nil)
+        }
     }
 }
 

@@ -8,18 +8,26 @@ package struct RedisAddress: Sendable, Hashable {
 
     /// - Throws: ``InvalidRedisURL`` if the URL is malformed or unsupported.
     package init(_ url: String) throws(InvalidRedisURL) {
-        guard let colon = url.firstRange(of: "://") else { throw Self.invalidURL("has no scheme") }
+        guard let colon = url.firstRange(of: "://") else {
+            throw Self.invalidURL("has no scheme")
+        }
         let scheme = url[..<colon.lowerBound].lowercased()
         switch scheme {
-        case "redis", "valkey": break
+        case "redis", "valkey":
+            break
         case "rediss", "valkeys":
             throw Self.invalidURL(
-                "requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel")
-        case _ where scheme.contains("sentinel"): throw Self.invalidURL("names Sentinels: \(Self.singleServerAdvice)")
-        case _ where scheme.contains("cluster"): throw Self.invalidURL("names a cluster: \(Self.singleServerAdvice)")
-        case "unix", "redis+unix", "redis+socket": throw Self.invalidURL("names a Unix domain socket: use a TCP port")
+                "requires TLS, which the tier does not support: use redis:// on a private network or through a local tunnel"
+            )
+        case _ where scheme.contains("sentinel"):
+            throw Self.invalidURL("names Sentinels: \(Self.singleServerAdvice)")
+        case _ where scheme.contains("cluster"):
+            throw Self.invalidURL("names a cluster: \(Self.singleServerAdvice)")
+        case "unix", "redis+unix", "redis+socket":
+            throw Self.invalidURL("names a Unix domain socket: use a TCP port")
         // Errors never quote a malformed URL, because any part of it may be the password.
-        default: throw Self.invalidURL("has an unknown scheme")
+        default:
+            throw Self.invalidURL("has an unknown scheme")
         }
         var rest = url[colon.upperBound...]
         guard !rest.contains("?"), !rest.contains("#") else {
@@ -30,7 +38,9 @@ package struct RedisAddress: Sendable, Hashable {
             let login = rest[..<at]
             rest = rest[rest.index(after: at)...]
             if let colon = login.firstIndex(of: ":") {
-                if colon > login.startIndex { user = try Self.percentDecoded(login[..<colon]) }
+                if colon > login.startIndex {
+                    user = try Self.percentDecoded(login[..<colon])
+                }
                 password = try Self.percentDecoded(login[login.index(after: colon)...])
             } else {
                 // Like redis-cli, treat credentials without a colon as a password.
@@ -38,7 +48,9 @@ package struct RedisAddress: Sendable, Hashable {
             }
             // URL templates produce "redis://:@host" if there is no password, so treat that as no login. If the URL names a user, log in
             // even if the password is empty.
-            if user == nil, password == "" { password = nil }
+            if user == nil, password == "" {
+                password = nil
+            }
         }
         if let slash = rest.firstIndex(of: "/") {
             let text = rest[rest.index(after: slash)...]
@@ -50,9 +62,13 @@ package struct RedisAddress: Sendable, Hashable {
                 database = number
             }
         }
-        guard !rest.contains(",") else { throw Self.invalidURL("names several servers: \(Self.singleServerAdvice)") }
+        guard !rest.contains(",") else {
+            throw Self.invalidURL("names several servers: \(Self.singleServerAdvice)")
+        }
         if rest.hasPrefix("[") {
-            guard let end = rest.firstIndex(of: "]") else { throw Self.invalidURL("has an IPv6 address without its closing bracket") }
+            guard let end = rest.firstIndex(of: "]") else {
+                throw Self.invalidURL("has an IPv6 address without its closing bracket")
+            }
             host = String(rest[rest.index(after: rest.startIndex)..<end])
             rest = rest[rest.index(after: end)...]
         } else {
@@ -66,7 +82,9 @@ package struct RedisAddress: Sendable, Hashable {
             }
             port = number
         }
-        guard !host.isEmpty, !host.contains(where: \.isWhitespace) else { throw Self.invalidURL("has no host") }
+        guard !host.isEmpty, !host.contains(where: \.isWhitespace) else {
+            throw Self.invalidURL("has no host")
+        }
     }
 
     package static let singleServerAdvice =
@@ -77,7 +95,8 @@ package struct RedisAddress: Sendable, Hashable {
     }
 
     private static func percentDecoded(_ text: Substring) throws(InvalidRedisURL) -> String {
-        var bytes: [UInt8] = [], rest = text.utf8[...]
+        var bytes: [UInt8] = []
+        var rest = text.utf8[...]
         while let byte = rest.popFirst() {
             guard byte == UInt8(ascii: "%") else {
                 bytes.append(byte)
@@ -86,7 +105,8 @@ package struct RedisAddress: Sendable, Hashable {
             let digits = String(Substring(rest.prefix(2)))
             guard digits.count == 2, digits.allSatisfy(\.isHexDigit), let code = UInt8(digits, radix: 16) else {
                 throw invalidURL(
-                    "has a percent sign in its user or password that is not followed by two hexadecimal digits; escape it as %25")
+                    "has a percent sign in its user or password that is not followed by two hexadecimal digits; escape it as %25"
+                )
             }
             bytes.append(code)
             rest = rest.dropFirst(2)

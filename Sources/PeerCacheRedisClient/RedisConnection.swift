@@ -18,7 +18,10 @@ package final class RedisConnection: Sendable {
     private let channel: any Channel
     private let replies: RedisReplyHandler
 
-    private init(_ channel: any Channel, _ replies: RedisReplyHandler) { (self.channel, self.replies) = (channel, replies) }
+    private init(_ channel: any Channel, _ replies: RedisReplyHandler) {
+        self.channel = channel
+        self.replies = replies
+    }
 
     /// - Parameter bytesMax: The maximum size of a single reply.
     package static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
@@ -34,7 +37,9 @@ package final class RedisConnection: Sendable {
 
     /// Sends commands and returns their replies. Cancellation closes the connection, because later replies could not be matched to callers.
     package func send(_ commands: RedisCommands) async throws -> [RedisReply] {
-        if commands.count == 0 { return [] }
+        if commands.count == 0 {
+            return []
+        }
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
                 // Register and write in one step on the event loop, so that waiters are queued in the same order as their commands.
@@ -48,7 +53,9 @@ package final class RedisConnection: Sendable {
         }
     }
 
-    package func close() { channel.close(promise: nil) }
+    package func close() {
+        channel.close(promise: nil)
+    }
 }
 
 /// The channel handler that parses replies and delivers them to the waiting callers, in order.
@@ -60,23 +67,31 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
         var replies: [RedisReply] = []
         let continuation: CheckedContinuation<[RedisReply], any Error>
     }
+
     private struct State {
         var input = ByteBuffer()
         var waiters = CircularBuffer<Waiter>()
         var isClosed = false
     }
+
     private let state = Lock(State())
     private let parser: RedisReplyParser
 
-    init(bytesMax: Int) { parser = RedisReplyParser(bytesMax: bytesMax) }
+    init(bytesMax: Int) {
+        parser = RedisReplyParser(bytesMax: bytesMax)
+    }
 
     /// Queues a caller that waits for `count` replies. If the connection is closed, this fails the caller and returns `false`.
     func expect(_ count: Int, _ continuation: CheckedContinuation<[RedisReply], any Error>) -> Bool {
         let isOpen = state.withLock { state in
-            if !state.isClosed { state.waiters.append(Waiter(count: count, continuation: continuation)) }
+            if !state.isClosed {
+                state.waiters.append(Waiter(count: count, continuation: continuation))
+            }
             return !state.isClosed
         }
-        if !isOpen { continuation.resume(throwing: ChannelError.ioOnClosedChannel) }
+        if !isOpen {
+            continuation.resume(throwing: ChannelError.ioOnClosedChannel)
+        }
         return isOpen
     }
 
@@ -84,10 +99,18 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
         var bytes = unwrapInboundIn(data)
         var done: [Waiter] = []
         // Resume the dequeued waiters even after a parse error. Their replies are valid, and nothing else would resume them.
-        defer { for waiter in done { waiter.continuation.resume(returning: waiter.replies) } }
+        defer {
+            for waiter in done {
+                waiter.continuation.resume(returning: waiter.replies)
+            }
+        }
         do {
             try state.withLock { state in
-                if state.input.readableBytes == 0 { state.input = bytes } else { state.input.writeBuffer(&bytes) }
+                if state.input.readableBytes == 0 {
+                    state.input = bytes
+                } else {
+                    state.input.writeBuffer(&bytes)
+                }
                 try take(&state, into: &done)
             }
         } catch {
@@ -98,12 +121,16 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     /// Parses the buffered input, and dequeues the waiters that have received all of their replies.
     private func take(_ state: inout State, into done: inout [Waiter]) throws {
         while let reply = try parser.next(&state.input) {
-            guard !state.waiters.isEmpty else { throw RedisProtocolError(description: "the server sent an unsolicited reply") }
+            guard !state.waiters.isEmpty else {
+                throw RedisProtocolError(description: "the server sent an unsolicited reply")
+            }
             let isComplete = state.waiters.modify(state.waiters.startIndex) { waiter in
                 waiter.replies.append(reply)
                 return waiter.replies.count == waiter.count
             }
-            if isComplete { done.append(state.waiters.removeFirst()) }
+            if isComplete {
+                done.append(state.waiters.removeFirst())
+            }
         }
     }
 
@@ -119,6 +146,8 @@ private final class RedisReplyHandler: ChannelInboundHandler, Sendable {
 
     private func fail(_ error: any Error) {
         let waiters = state.withLock { exchange(&$0, with: State(isClosed: true)).waiters }
-        for waiter in waiters { waiter.continuation.resume(throwing: error) }
+        for waiter in waiters {
+            waiter.continuation.resume(throwing: error)
+        }
     }
 }

@@ -21,18 +21,25 @@ package struct RedisReplyParser: Sendable {
     private let bytesMax: Int
 
     /// - Parameter bytesMax: The maximum length of a bulk string.
-    package init(bytesMax: Int) { self.bytesMax = bytesMax }
+    package init(bytesMax: Int) {
+        self.bytesMax = bytesMax
+    }
 
     /// Returns the next reply, or `nil` if more input is needed.
     package func next(_ input: inout ByteBuffer) throws(RedisProtocolError) -> RedisReply? {
         var rest = input
         guard let line = try line(&rest) else { return nil }
-        let text = line.dropFirst(), reply: RedisReply
+        let text = line.dropFirst()
+        let reply: RedisReply
         switch line.first {
-        case UInt8(ascii: "+"): reply = .status(String(decoding: text, as: UTF8.self))
-        case UInt8(ascii: "-"): reply = .error(String(decoding: text, as: UTF8.self))
-        case UInt8(ascii: ":"): reply = .integer(try number(text))
-        case UInt8(ascii: "_"): reply = .null
+        case UInt8(ascii: "+"):
+            reply = .status(String(decoding: text, as: UTF8.self))
+        case UInt8(ascii: "-"):
+            reply = .error(String(decoding: text, as: UTF8.self))
+        case UInt8(ascii: ":"):
+            reply = .integer(try number(text))
+        case UInt8(ascii: "_"):
+            reply = .null
         case UInt8(ascii: "$"):
             let count = try number(text)
             if count == -1 {
@@ -85,7 +92,9 @@ package struct RedisCommands: Sendable {
 
     package init() {}
 
-    package mutating func append(_ arguments: [UInt8]...) { append(arguments) }
+    package mutating func append(_ arguments: [UInt8]...) {
+        append(arguments)
+    }
 
     package mutating func append(_ arguments: [[UInt8]]) {
         buffer.reserveCapacity(minimumWritableBytes: arguments.reduce(16) { $0 + $1.count + 16 })
@@ -98,5 +107,7 @@ package struct RedisCommands: Sendable {
         count += 1
     }
 
-    package mutating func append(_ words: String...) { append(words.map { Array($0.utf8) }) }
+    package mutating func append(_ words: String...) {
+        append(words.map { Array($0.utf8) })
+    }
 }

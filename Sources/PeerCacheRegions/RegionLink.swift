@@ -8,6 +8,7 @@ package final class RegionLink: Sendable {
     private let caches: CacheRegistry
     private let logger: Logger
     private let makeObserver: @Sendable () throws -> any RegionObserver
+
     private struct State {
         var observer: (any RegionObserver)?
         /// The keys to invalidate. If the outbox overflows during a long outage, whole caches are cleared in the other region instead.
@@ -15,7 +16,8 @@ package final class RegionLink: Sendable {
         var remote: RemoteRegion? { observer.map { RemoteRegion(cluster: $0.cluster) } }
         /// The buckets to invalidate. A whole bucket is invalidated if it is not known which of its keys were written.
         var dirtyBuckets = DirtyBuckets()
-        var batchesInFlight = 0, keysInFlight = 0
+        var batchesInFlight = 0
+        var keysInFlight = 0
         /// Whether the region is down, meaning that it has not responded recently. If so, only one batch is sent at a time.
         var isDown = true
         var nextTryAt: Int64 = 0
@@ -23,7 +25,8 @@ package final class RegionLink: Sendable {
         /// The time of the last response in milliseconds since 1970, or 0 if there has been none.
         var respondedAt: Int64 = 0
         /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
-        var failingSince: Int64 = 0, isReported = false
+        var failingSince: Int64 = 0
+        var isReported = false
         /// The duration and end time of the most recent outage, in milliseconds. Only outages of several seconds count.
         var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
@@ -32,13 +35,19 @@ package final class RegionLink: Sendable {
         mutating func recordOutcome(_ didRespond: Bool, at now: Int64) -> Bool {
             let wasDown = isDown
             if didRespond {
-                if respondedAt > 0, now - respondedAt > RegionLink.outageThreshold { lastOutage = (now - respondedAt, now) }
-                (isDown, respondedAt) = (false, now)
+                if respondedAt > 0, now - respondedAt > RegionLink.outageThreshold {
+                    lastOutage = (now - respondedAt, now)
+                }
+                isDown = false
+                respondedAt = now
             } else if now - respondedAt >= RegionLink.outageThreshold {
-                (isDown, nextTryAt) = (true, now + RegionLink.retryDelay)
+                isDown = true
+                nextTryAt = now + RegionLink.retryDelay
             }
             if !didRespond, respondedAt == 0 {
-                if failingSince == 0 { failingSince = now }
+                if failingSince == 0 {
+                    failingSince = now
+                }
                 guard !isReported, now - failingSince >= RegionLink.warningDelay else { return false }
                 isReported = true
                 return true
@@ -52,6 +61,7 @@ package final class RegionLink: Sendable {
             return now < lastOutage.ended + length ? length : 0
         }
     }
+
     private let state: Lock<State>
     private let tasks = Lock(TaskOwner(countMax: RegionLink.maxBatchesInFlight))
     /// The tasks that send written values after the keys have been invalidated. A value is skipped if the task limit has been reached.
@@ -61,7 +71,8 @@ package final class RegionLink: Sendable {
     /// a slot changes owners.
     private static let maxValueAttempts = 40
     /// The maximum number of batches in flight, and of keys in those batches.
-    private static let maxBatchesInFlight = 1024, maxKeysInFlight = 4096
+    private static let maxBatchesInFlight = 1024
+    private static let maxKeysInFlight = 4096
     private static let retryDelay: Int64 = 250
     /// The region is probed if it has not responded to any request for this many milliseconds.
     private static let probeInterval: Int64 = 1_000
@@ -71,10 +82,16 @@ package final class RegionLink: Sendable {
     private static let lateThreshold: Int64 = 2_000
 
     package init(
-        _ name: String, cluster: Cluster, caches: CacheRegistry, outboxBytes: Int,
+        _ name: String,
+        cluster: Cluster,
+        caches: CacheRegistry,
+        outboxBytes: Int,
         makeObserver: @escaping @Sendable () throws -> any RegionObserver
     ) {
-        (self.name, self.cluster, self.caches, self.makeObserver) = (name, cluster, caches, makeObserver)
+        self.name = name
+        self.cluster = cluster
+        self.caches = caches
+        self.makeObserver = makeObserver
         var logger = cluster.logger
         logger[metadataKey: LogKey.region.rawValue] = "\(name)"
         self.logger = logger
@@ -157,11 +174,15 @@ package final class RegionLink: Sendable {
         let observer = state.withLock { $0.isDown ? nil : $0.remote }
         let started = observer.flatMap { observer in
             tasks.withLock(\.self).start {
-                if (try? await cache.removeTags(tags, in: observer.cluster, until: observer.cluster.removalDeadline)) != nil { return }
+                if (try? await cache.removeTags(tags, in: observer.cluster, until: observer.cluster.removalDeadline)) != nil {
+                    return
+                }
                 self.cleared(cache.index, upTo: stamp)
             }
         }
-        if started == nil { cleared(cache.index, upTo: stamp) }
+        if started == nil {
+            cleared(cache.index, upTo: stamp)
+        }
     }
 
     func markDirty(_ buckets: BucketSet) {
@@ -197,23 +218,35 @@ package final class RegionLink: Sendable {
                 return state.recordOutcome(didRespond, at: self.now)
             }
             self.log(didRespond, didChange)
-            if didRespond { self.advance() }
+            if didRespond {
+                self.advance()
+            }
         }
-        if started == nil { state.withLock { $0.isProbing = false } }
+        if started == nil {
+            state.withLock { $0.isProbing = false }
+        }
     }
 
     private enum Delivery: Sendable {
         case changes(Outbox.Batch)
         case buckets(BucketSet)
 
-        var keyCount: Int { if case .changes(let batch) = self { batch.changes.count } else { 0 } }
+        var keyCount: Int {
+            if case .changes(let batch) = self {
+                batch.changes.count
+            } else {
+                0
+            }
+        }
     }
 
     /// Starts sending as many batches as the limits allow.
     func advance() {
         while let (delivery, observer) = take(at: self.now) {
             let started = tasks.withLock(\.self).start { await self.send(delivery, observer) }
-            if started == nil { return ended(delivery, unacknowledged: delivery) }
+            if started == nil {
+                return ended(delivery, unacknowledged: delivery)
+            }
         }
     }
 
@@ -227,7 +260,9 @@ package final class RegionLink: Sendable {
                 return (.buckets(buckets), observer)
             }
             let batch = state.outbox.nextBatch()
-            if batch.isEmpty { return nil }
+            if batch.isEmpty {
+                return nil
+            }
             state.batchesInFlight += 1
             state.keysInFlight += batch.changes.count
             return (.changes(batch), observer)
@@ -237,13 +272,20 @@ package final class RegionLink: Sendable {
     private func send(_ delivery: Delivery, _ observer: RemoteRegion) async {
         var undelivered: Delivery?
         switch delivery {
-        case .buckets(let buckets): if await !observer.invalidate(buckets) { undelivered = delivery }
+        case .buckets(let buckets):
+            if await !observer.invalidate(buckets) {
+                undelivered = delivery
+            }
         case .changes(let batch):
             let rest = await sendBatch(batch, observer)
-            if !rest.isEmpty { undelivered = .changes(rest) }
+            if !rest.isEmpty {
+                undelivered = .changes(rest)
+            }
         }
         ended(delivery, unacknowledged: undelivered)
-        if undelivered == nil { advance() }
+        if undelivered == nil {
+            advance()
+        }
     }
 
     /// Sends a batch, and returns the part of it that was not acknowledged.
@@ -258,7 +300,9 @@ package final class RegionLink: Sendable {
                 guard let cache = caches[change.key.cache] else { continue }
                 group.addTask {
                     let response = await observer.invalidate(change.hashedKey, of: cache)
-                    if response == .none { return .init(changes: [change]) }
+                    if response == .none {
+                        return .init(changes: [change])
+                    }
                     if cache.options.sendsValuesToRegions {
                         _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, observer) }
                     }
@@ -274,40 +318,66 @@ package final class RegionLink: Sendable {
 
     /// Sends a written value, unless the other region has a competing write. That region has already acknowledged the invalidation.
     private func sendValue(
-        _ change: Outbox.Change, of cache: UntypedCache, after response: RegionResponse, _ observer: RemoteRegion
+        _ change: Outbox.Change,
+        of cache: UntypedCache,
+        after response: RegionResponse,
+        _ observer: RemoteRegion
     ) async {
         let key = change.hashedKey
-        var response = response, latestResponse = response
+        var response = response
+        var latestResponse = response
         for _ in 0..<Self.maxValueAttempts {
-            if latestResponse.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil { return }
+            if latestResponse.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil {
+                return
+            }
             let value = self.value(writtenBy: change, in: cache)
             switch response.next(hasValue: value != nil) {
             case .sendValue(let seen):
                 latestResponse = await observer.invalidate(key, of: cache, seen: seen, by: value ?? .tombstone())
-                if case .done = latestResponse { return }
-            case .retry(let seen): latestResponse = await observer.invalidate(key, of: cache, seen: seen)
-            case .stop: return
+                if case .done = latestResponse {
+                    return
+                }
+            case .retry(let seen):
+                latestResponse = await observer.invalidate(key, of: cache, seen: seen)
+            case .stop:
+                return
             }
-            if latestResponse != .none { response = latestResponse }
+            if latestResponse != .none {
+                response = latestResponse
+            }
         }
     }
 
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
-        let now = now, lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
+        let now = now
+        let lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
         let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
             state.keysInFlight -= delivery.keyCount
-            let didChange = state.recordOutcome(didRespond, at: now), backlog = state.backlog(at: now)
+            let didChange = state.recordOutcome(didRespond, at: now)
+            let backlog = state.backlog(at: now)
             switch delivery {
             case .changes(let batch):
-                if case .changes(let rest)? = undelivered { state.outbox.requeue(rest) }
-                let delivered = batch.without(undelivered.flatMap { if case .changes(let rest) = $0 { rest } else { nil } })
+                if case .changes(let rest)? = undelivered {
+                    state.outbox.requeue(rest)
+                }
+                let delivered = batch.without(
+                    undelivered.flatMap {
+                        if case .changes(let rest) = $0 {
+                            rest
+                        } else {
+                            nil
+                        }
+                    }
+                )
                 _ = state.outbox.acknowledge(delivered)
                 let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
                 // Database replication may be delayed too, so the other region could reload old data. Invalidate again later.
-                if delay > Self.lateThreshold { state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now) }
+                if delay > Self.lateThreshold {
+                    state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now)
+                }
             case .buckets:
                 if undelivered == nil {
                     state.dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))
@@ -321,7 +391,9 @@ package final class RegionLink: Sendable {
     }
 
     private func log(_ isReachable: Bool, _ didChange: Bool) {
-        if !didChange || cluster.tasks.isStopped { return }
+        if !didChange || cluster.tasks.isStopped {
+            return
+        }
         logger.log(
             level: isReachable ? .info : .warning,
             isReachable ? "Remote region is reachable; sending invalidations" : "Remote region is unreachable; queuing invalidations"

@@ -14,8 +14,10 @@ enum RegionResponse: Hashable, Sendable {
 
     var needsDelay: Bool {
         switch self {
-        case .none, .possibleConflict: true
-        case .done, .stampChanged: false
+        case .none, .possibleConflict:
+            true
+        case .done, .stampChanged:
+            false
         }
     }
 
@@ -31,9 +33,12 @@ enum RegionResponse: Hashable, Sendable {
     ///   invalidated the value in the meantime.
     func next(hasValue: Bool) -> Step {
         switch self {
-        case .done(let seen) where seen > .zero && hasValue: .sendValue(seen: seen)
-        case .possibleConflict(let seen) where hasValue: .retry(seen: seen)
-        case .none, .done, .possibleConflict, .stampChanged: .stop
+        case .done(let seen) where seen > .zero && hasValue:
+            .sendValue(seen: seen)
+        case .possibleConflict(let seen) where hasValue:
+            .retry(seen: seen)
+        case .none, .done, .possibleConflict, .stampChanged:
+            .stop
         }
     }
 }

@@ -11,19 +11,33 @@ package struct RegionServer: Plugin {
     private let regions: Regions?
 
     package init(
-        cluster: Cluster, caches: CacheRegistry, callers: RemoteCallers, store: ByteStore, coherence: NearCoherence, regions: Regions?
+        cluster: Cluster,
+        caches: CacheRegistry,
+        callers: RemoteCallers,
+        store: ByteStore,
+        coherence: NearCoherence,
+        regions: Regions?
     ) {
-        (self.cluster, self.caches, self.callers) = (cluster, caches, callers)
-        (self.store, self.coherence, self.regions) = (store, coherence, regions)
+        self.cluster = cluster
+        self.caches = caches
+        self.callers = callers
+        self.store = store
+        self.coherence = coherence
+        self.regions = regions
     }
 
     package func handleRequest(_ message: IncomingMessage) -> Bool {
         switch message.request {
         case .invalidateFromRegion(let digest, let seen):
-            if let request = callers.accept(message, isForOwner: false) { invalidate(request, keeping: digest, seen: seen) }
-        case .invalidateBuckets(let placement): invalidateBuckets(message, under: placement)
-        case .handOffDirtyBuckets: acceptDirtyBuckets(message)
-        default: return false
+            if let request = callers.accept(message, isForOwner: false) {
+                invalidate(request, keeping: digest, seen: seen)
+            }
+        case .invalidateBuckets(let placement):
+            invalidateBuckets(message, under: placement)
+        case .handOffDirtyBuckets:
+            acceptDirtyBuckets(message)
+        default:
+            return false
         }
         return true
     }
@@ -33,28 +47,47 @@ package struct RegionServer: Plugin {
     /// - Parameter seen: Zero in the first request. A follow-up request passes the stamp from this peer's earlier response, in order to
     ///   store the new value or check again for a conflict.
     private func invalidate(_ request: CacheRequest, keeping valueDigest: UInt64, seen: Stamp) {
-        let cache = request.cache, key = request.key, reply = request.reply
-        guard crossesRegions(cache) else { return reply.send(.ok) }
-        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return reply.send(cluster.notOwner) }
-        let content = Content(request.message.content), wasWritten = mayHaveWritten(key, of: cache)
+        let cache = request.cache
+        let key = request.key
+        let reply = request.reply
+        guard crossesRegions(cache) else {
+            return reply.send(.ok)
+        }
+        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
+            return reply.send(cluster.notOwner)
+        }
+        let content = Content(request.message.content)
+        let wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
             if valueDigest != 0, cache.storedValue(key).map(digest) == valueDigest {
                 return respond(reply, cache, key, at: cache.knownStamp(key), wasWritten)
             }
         } else {
-            guard cache.knownStamp(key) == seen else { return reply.reject(.overtaken) }
-            if content.isRemoval || wasWritten { return respond(reply, cache, key, at: seen, wasWritten) }
+            guard cache.knownStamp(key) == seen else {
+                return reply.reject(.overtaken)
+            }
+            if content.isRemoval || wasWritten {
+                return respond(reply, cache, key, at: seen, wasWritten)
+            }
         }
         callers.start(reply) {
             var write = KeyOwner.Write(content: .tombstone())
             write.staysInRegion = true
-            if seen > .zero { (write.content, write.versionedValue) = (content, VersionedValue(found: nil, latestKnownStamp: seen)) }
+            if seen > .zero {
+                write.content = content
+                write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
+            }
             defer { cache.startRemovingDerivedValues(of: .keys([key.hash])) }
-            guard let stored = try? await cache.owner.write(write, to: key) else { return reply.send(.timedOut()) }
+            guard let stored = try? await cache.owner.write(write, to: key) else {
+                return reply.send(.timedOut())
+            }
             switch stored.status {
-            case .notOwner: reply.send(cluster.notOwner)
-            case .overtaken: reply.reject(.overtaken)
-            default: self.respond(reply, cache, key, at: stored.stamp, wasWritten)
+            case .notOwner:
+                reply.send(cluster.notOwner)
+            case .overtaken:
+                reply.reject(.overtaken)
+            default:
+                self.respond(reply, cache, key, at: stored.stamp, wasWritten)
             }
         }
     }
@@ -65,27 +98,39 @@ package struct RegionServer: Plugin {
 
     /// - Parameter wasWritten: Whether this region may have had an unsent write of the key when the request arrived.
     private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
-        guard cache.options.sendsValuesToRegions else { return reply.send(.ok) }
+        guard cache.options.sendsValuesToRegions else {
+            return reply.send(.ok)
+        }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
     }
 
     private func invalidateBuckets(_ request: IncomingMessage, under placement: UInt64) {
         let reply = request.reply
-        guard let buckets = BucketSet(request.body) else { return reply.reject(.malformed) }
+        guard let buckets = BucketSet(request.body) else {
+            return reply.reject(.malformed)
+        }
         let current = cluster.routing.digest
-        guard placement == current else { return reply.send(.notOwner(placement: current)) }
+        guard placement == current else {
+            return reply.send(.notOwner(placement: current))
+        }
         callers.start(reply) {
             await drop(buckets)
             // Check the placement again. If it has changed, a new member may have fetched these buckets before they were dropped.
             let digest = self.cluster.routing.digest
-            if placement == digest { reply.send(.ok) } else { reply.send(.notOwner(placement: digest)) }
+            if placement == digest {
+                reply.send(.ok)
+            } else {
+                reply.send(.notOwner(placement: digest))
+            }
         }
     }
 
     /// Takes over the buckets that a leaving member could not invalidate in another region.
     private func acceptDirtyBuckets(_ request: IncomingMessage) {
         let reply = request.reply
-        guard let buckets = BucketSet(request.body) else { return reply.reject(.malformed) }
+        guard let buckets = BucketSet(request.body) else {
+            return reply.reject(.malformed)
+        }
         let name = String(decoding: request.cache, as: UTF8.self)
         regions?.links.first { $0.name == name }?.markDirty(buckets)
         reply.send(.ok)
@@ -93,7 +138,9 @@ package struct RegionServer: Plugin {
 
     /// Drops the entries in these buckets. The near caches and the tier are cleared entirely, because they are not organized by bucket.
     private func drop(_ buckets: BucketSet) async {
-        let stamp = cluster.makeStamp(above: .zero), now = cluster.clock.tick(), caches = caches.byIndex
+        let stamp = cluster.makeStamp(above: .zero)
+        let now = cluster.clock.tick()
+        let caches = caches.byIndex
         for bucket in buckets.buckets {
             store.dropStaleEntries(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
         }

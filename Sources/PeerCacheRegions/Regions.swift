@@ -12,16 +12,25 @@ package final class Regions: Plugin, WriteObserver {
 
     private let cluster: Cluster
 
-    package init(_ links: [RegionLink], cluster: Cluster) { (self.links, self.cluster) = (links, cluster) }
+    package init(_ links: [RegionLink], cluster: Cluster) {
+        self.links = links
+        self.cluster = cluster
+    }
 
     package func handle(_ event: PluginEvent) {
-        if case .tick = event { tick() }
-        if case .didChangePlacement(let routing, let before, let moved) = event { ownersChanged(moved, before, routing) }
+        if case .tick = event {
+            tick()
+        }
+        if case .didChangePlacement(let routing, let before, let moved) = event {
+            ownersChanged(moved, before, routing)
+        }
     }
 
     package func run() async {
         await withTaskGroup(of: Void.self) { group in
-            for link in links { group.addTask { await link.run() } }
+            for link in links {
+                group.addTask { await link.run() }
+            }
         }
     }
 
@@ -29,7 +38,9 @@ package final class Regions: Plugin, WriteObserver {
     package func tick() {
         let hasOutage = links.contains { !$0.isReachable }
         recent.withLock { $0.tick(at: Int64(clamping: cluster.milliseconds), keepsRecords: hasOutage) }
-        for link in links { link.tick() }
+        for link in links {
+            link.tick()
+        }
     }
 
     // MARK: Observing changes
@@ -46,17 +57,31 @@ package final class Regions: Plugin, WriteObserver {
             && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
     }
 
-    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { for link in links { link.willStore(key, hash: hash, stamp) } }
+    package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        for link in links {
+            link.willStore(key, hash: hash, stamp)
+        }
+    }
 
-    package func stored(_ key: OwnedKey) { for link in links { link.stored(key) } }
+    package func stored(_ key: OwnedKey) {
+        for link in links {
+            link.stored(key)
+        }
+    }
 
-    package func replicated(_ hash: UInt64) { recent.withLock { $0.insert(BucketIndex(hash: hash)) } }
+    package func replicated(_ hash: UInt64) {
+        recent.withLock { $0.insert(BucketIndex(hash: hash)) }
+    }
 
     package func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool) {
         // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
         guard crossesRegions(cache), !isRelayed || cluster.routing.isOwned(0) else { return }
         for link in links {
-            if let tags { link.removed(tags, from: cache, upTo: stamp) } else { link.cleared(cache.index, upTo: stamp) }
+            if let tags {
+                link.removed(tags, from: cache, upTo: stamp)
+            } else {
+                link.cleared(cache.index, upTo: stamp)
+            }
         }
     }
 
@@ -67,14 +92,22 @@ package final class Regions: Plugin, WriteObserver {
     /// death moves no slots. Without the record, this peer would invalidate nothing, and the other regions could keep stale values.
     func ownersChanged(_ moved: [Slot], _ before: Placement, _ routing: Routing) {
         let pending = recent.withLock { recent in
-            for slot in moved { if let owner = before.owner(of: slot) { recent.moved(slot, from: owner) } }
+            for slot in moved {
+                if let owner = before.owner(of: slot) {
+                    recent.moved(slot, from: owner)
+                }
+            }
             // A peer that has just joined was alone before, so it does not know the previous owners. Treat all of its slots as moved.
             if before.members.count == 1, routing.placement.members.count > 1 {
-                for slot in Slot.all where routing.placement.owner(of: slot) == cluster.me { recent.moved(slot, from: cluster.me) }
+                for slot in Slot.all where routing.placement.owner(of: slot) == cluster.me {
+                    recent.moved(slot, from: cluster.me)
+                }
             }
             return recent.takeBucketsOfDepartedOwners { routing.view?.member($0)?.status == .dead }
         }
-        for link in links { link.markDirty(pending) }
+        for link in links {
+            link.markDirty(pending)
+        }
     }
 
     // MARK: Leaving
@@ -88,8 +121,12 @@ package final class Regions: Plugin, WriteObserver {
         let replicatedBuckets = recent.withLock { $0.buckets }
         for link in links {
             var pending = link.unacknowledged
-            if !link.isReachable { pending.formUnion(replicatedBuckets) }
-            if pending.isEmpty { continue }
+            if !link.isReachable {
+                pending.formUnion(replicatedBuckets)
+            }
+            if pending.isEmpty {
+                continue
+            }
             _ = await cluster.broadcast(Message(.handOffDirtyBuckets, cache: Array(link.name.utf8), body: pending.bytes))
         }
     }

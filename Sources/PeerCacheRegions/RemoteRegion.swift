@@ -7,7 +7,9 @@ package protocol RegionObserver: Sendable {
 }
 
 /// Returns a hash of the value, so that two regions can compare their values without sending them. The hash is never zero.
-func digest(of found: FoundValue) -> UInt64 { max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) }) }
+func digest(of found: FoundValue) -> UInt64 {
+    max(1, found.bytes.withUnsafeReadableBytes { publicHash($0) })
+}
 
 /// Sends requests to another region through an observer of its cluster. The methods take this region's caches and hashed keys, because a
 /// key has the same hash in every region.
@@ -19,22 +21,32 @@ struct RemoteRegion: Sendable {
     ///   - seen: The key's stamp from an earlier response. If set, nothing is dropped, and the owner checks that the stamp is unchanged.
     ///   - content: The value to store if the key still has that stamp.
     func invalidate(
-        _ key: HashedKey, of cache: UntypedCache, seen: Stamp = .zero, by content: Content = .tombstone()
+        _ key: HashedKey,
+        of cache: UntypedCache,
+        seen: Stamp = .zero,
+        by content: Content = .tombstone()
     ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
-        let valueDigest = cache.storedValue(key).map(digest) ?? 0, client = KeyClient(cluster: cluster)
+        let valueDigest = cache.storedValue(key).map(digest) ?? 0
+        let client = KeyClient(cluster: cluster)
         let message = cache.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
         let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
-            guard case .send(let owner) = step else { return .done(RegionResponse.none) }
+            guard case .send(let owner) = step else {
+                return .done(RegionResponse.none)
+            }
             switch await cluster.call(owner, message, timeout: cluster.defaultTimeout) {
-            case .invalidated(let known, let mayConflict): return .done(mayConflict ? .possibleConflict(known) : .done(known))
-            case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-            case .rejected(.overtaken): return .done(.stampChanged)
+            case .invalidated(let known, let mayConflict):
+                return .done(mayConflict ? .possibleConflict(known) : .done(known))
+            case .notOwner(let placement):
+                return .failed(client.refused(under: placement, by: owner, routing))
+            case .rejected(.overtaken):
+                return .done(.stampChanged)
             // The change is sent again later.
             case .unanswered, .timedOut, .rejected(.unsupported), .rejected(.overloaded), .rejected(.shuttingDown):
                 return .done(RegionResponse.none)
             // The region has no such cache, or its cache has different types.
-            default: return .done(.done(.zero))
+            default:
+                return .done(.done(.zero))
             }
         }
         return result ?? RegionResponse.none
@@ -76,8 +88,12 @@ struct RemoteRegion: Sendable {
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
         for _ in 0..<Self.roundsMax {
             let routing = cluster.routing
-            if routing.placement.isEmpty { return false }
-            if await send(routing.digest), cluster.routing.digest == routing.digest { return true }
+            if routing.placement.isEmpty {
+                return false
+            }
+            if await send(routing.digest), cluster.routing.digest == routing.digest {
+                return true
+            }
             _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 100_000_000)
         }
         return false

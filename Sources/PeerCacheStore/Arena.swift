@@ -23,15 +23,24 @@ extension UnsafeMutablePointer<PageRecord> {
     func link(_ page: UInt32, to head: inout UInt32) {
         self[Int(page)].next = head
         self[Int(page)].previous = 0
-        if head != 0 { self[Int(head)].previous = page }
+        if head != 0 {
+            self[Int(head)].previous = page
+        }
         head = page
     }
 
     @inline(__always)
     func unlink(_ page: UInt32, from head: inout UInt32) {
-        let (next, previous) = (self[Int(page)].next, self[Int(page)].previous)
-        if next != 0 { self[Int(next)].previous = previous }
-        if previous != 0 { self[Int(previous)].next = next } else { head = next }
+        let next = self[Int(page)].next
+        let previous = self[Int(page)].previous
+        if next != 0 {
+            self[Int(next)].previous = previous
+        }
+        if previous != 0 {
+            self[Int(previous)].next = next
+        } else {
+            head = next
+        }
     }
 }
 
@@ -117,7 +126,9 @@ struct Arena: ~Copyable {
 
     /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
     @inline(__always)
-    static func contains(_ offset: Int, _ bytes: Int, _ end: Int) -> Bool { offset >= pageBytes && offset &+ bytes <= end }
+    static func contains(_ offset: Int, _ bytes: Int, _ end: Int) -> Bool {
+        offset >= pageBytes && offset &+ bytes <= end
+    }
 
     /// The number of free pages in the pool, and the total number of pages charged to the budget.
     var pageCounts: (free: Int, counted: Int) { pool.withLock { ($0.freeCount, $0.committed - $0.decommittedCount) } }
@@ -129,7 +140,9 @@ struct Arena: ~Copyable {
         // Nearly every write to a full store fails here before it evicts, so do not make all shards contend for the pool's lock.
         guard hasFreePage.load(ordering: .relaxed) || budget.usedBytes + Self.pageCharge <= budget.limit else { return 0 }
         let page = withPool { pool in
-            if budget.isExceeded { return UInt32(0) }
+            if budget.isExceeded {
+                return UInt32(0)
+            }
             guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
             return pop(&pool)
         }
@@ -143,11 +156,18 @@ struct Arena: ~Copyable {
     func free(_ page: UInt32) {
         withPool { pool in
             pool.freeCount += 1
-            guard unitPages > 1 else { return records.link(page, to: &pool.freeUnits) }
-            let unit = (Int(page) - 1) / unitPages, first = UInt32(unit * unitPages + 1)
+            guard unitPages > 1 else {
+                return records.link(page, to: &pool.freeUnits)
+            }
+            let unit = (Int(page) - 1) / unitPages
+            let first = UInt32(unit * unitPages + 1)
             freeInUnit[unit] += 1
-            guard freeInUnit[unit] == unitPages else { return records.link(page, to: &pool.freePages) }
-            for other in first..<first + UInt32(unitPages) where other != page { records.unlink(other, from: &pool.freePages) }
+            guard freeInUnit[unit] == unitPages else {
+                return records.link(page, to: &pool.freePages)
+            }
+            for other in first..<first + UInt32(unitPages) where other != page {
+                records.unlink(other, from: &pool.freePages)
+            }
             records.link(first, to: &pool.freeUnits)
         }
     }
@@ -172,7 +192,9 @@ struct Arena: ~Copyable {
         records.unlink(first, from: &pool.freeUnits)
         if unitPages > 1 {
             freeInUnit[(Int(first) - 1) / unitPages] = UInt8(unitPages - 1)
-            for other in first + 1..<first + UInt32(unitPages) { records.link(other, to: &pool.freePages) }
+            for other in first + 1..<first + UInt32(unitPages) {
+                records.link(other, to: &pool.freePages)
+            }
         }
         return first
     }
@@ -207,7 +229,9 @@ struct Arena: ~Copyable {
         }
         pool.committed += pages
         readable.store((pool.committed + 1) * Self.pageBytes, ordering: .releasing)
-        for page in stride(from: first, to: first + pages, by: unitPages).reversed() { records.link(UInt32(page), to: &pool.freeUnits) }
+        for page in stride(from: first, to: first + pages, by: unitPages).reversed() {
+            records.link(UInt32(page), to: &pool.freeUnits)
+        }
         pool.freeCount += pages
         return true
     }

@@ -15,18 +15,28 @@ package struct BucketDigest: Hashable, Sendable {
     /// The checksum of all older entries.
     package var older: UInt32
 
-    package init() { self.init(newestUnit: 0, cells: [UInt32](repeating: 0, count: Self.units), older: 0) }
+    package init() {
+        self.init(newestUnit: 0, cells: [UInt32](repeating: 0, count: Self.units), older: 0)
+    }
 
     package init(newestUnit: UInt32, cells: [UInt32], older: UInt32) {
-        (self.newestUnit, self.cells, self.older) = (newestUnit, cells, older)
+        self.newestUnit = newestUnit
+        self.cells = cells
+        self.older = older
     }
 
     /// Adds an entry to the digest, or removes it if it was added before.
     mutating func toggle(hash: UInt32, stamp: Stamp, isTombstone: Bool) {
         let unit = Self.unit(stamp)
-        if unit > newestUnit { self = advanced(to: unit) }
+        if unit > newestUnit {
+            self = advanced(to: unit)
+        }
         let sum = Self.sum(hash, stamp, isTombstone)
-        if newestUnit - unit < UInt32(Self.units) { cells[Int(unit % UInt32(Self.units))] ^= sum } else { older ^= sum }
+        if newestUnit - unit < UInt32(Self.units) {
+            cells[Int(unit % UInt32(Self.units))] ^= sum
+        } else {
+            older ^= sum
+        }
     }
 
     private static func sum(_ hash: UInt32, _ stamp: Stamp, _ isTombstone: Bool) -> UInt32 {
@@ -40,7 +50,9 @@ package struct BucketDigest: Hashable, Sendable {
     }
 
     /// Returns the time unit of a stamp, which is `stamp.milliseconds / 65_536`.
-    package static func unit(_ stamp: Stamp) -> UInt32 { UInt32(truncatingIfNeeded: stamp.clock >> 32) }
+    package static func unit(_ stamp: Stamp) -> UInt32 {
+        UInt32(truncatingIfNeeded: stamp.clock >> 32)
+    }
 
     /// Returns the digest advanced to a later time unit. Two digests must be at the same unit before they can be compared.
     package func advanced(to unit: UInt32) -> BucketDigest {

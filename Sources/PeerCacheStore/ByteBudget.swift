@@ -10,12 +10,16 @@ struct ByteBudget: ~Copyable {
     /// The part of the total that is charged for tombstones.
     let tombstoneBytes = Atomic<Int>(0)
 
-    init(limit: Int) { limitBytes = Atomic(limit) }
+    init(limit: Int) {
+        limitBytes = Atomic(limit)
+    }
 
     var limit: Int { limitBytes.load(ordering: .relaxed) }
     var usedBytes: Int { countedBytes.load(ordering: .relaxed) }
 
-    func setLimit(_ bytes: Int) { limitBytes.store(bytes, ordering: .relaxed) }
+    func setLimit(_ bytes: Int) {
+        limitBytes.store(bytes, ordering: .relaxed)
+    }
 
     /// The size of the largest value that can be stored. This is `limit / 8`, unless that would overflow an entry's length field.
     var valueBytesMax: Int { min(limit / 8, Int(EntryRef.contentBytesMax) - 4096) }
@@ -32,15 +36,21 @@ struct ByteBudget: ~Copyable {
             let (sum, overflow) = seen.addingReportingOverflow(bytes)
             guard !overflow, sum <= limit else { return false }
             let (exchanged, original) = countedBytes.weakCompareExchange(expected: seen, desired: sum, ordering: .relaxed)
-            if exchanged { return true }
+            if exchanged {
+                return true
+            }
             seen = original
         }
     }
 
     /// Reserves `bytes` even if that exceeds the limit. Use this only if the excess will be released again shortly.
-    func forceReserve(_ bytes: Int) { countedBytes.wrappingAdd(bytes, ordering: .relaxed) }
+    func forceReserve(_ bytes: Int) {
+        countedBytes.wrappingAdd(bytes, ordering: .relaxed)
+    }
 
-    func release(_ bytes: Int) { countedBytes.wrappingSubtract(bytes, ordering: .relaxed) }
+    func release(_ bytes: Int) {
+        countedBytes.wrappingSubtract(bytes, ordering: .relaxed)
+    }
 }
 
 /// Estimates how much memory `malloc` really uses for an allocation. The budget needs this for the few allocations outside the arena.

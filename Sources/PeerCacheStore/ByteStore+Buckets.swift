@@ -22,13 +22,18 @@ package struct BucketSummary: Hashable, Sendable {
     /// their recent writes.
     package func differs(from other: BucketSummary) -> Bool {
         let newest = max(digest.newestUnit, other.digest.newestUnit)
-        let local = digest.advanced(to: newest), others = other.digest.advanced(to: newest)
+        let local = digest.advanced(to: newest)
+        let others = other.digest.advanced(to: newest)
         let highest = max(watermark, other.watermark)
-        if highest == .zero, local.older != others.older { return true }
+        if highest == .zero, local.older != others.older {
+            return true
+        }
         let first = highest == .zero ? 0 : UInt64(BucketDigest.unit(highest)) + 1
         for age in 0..<UInt32(BucketDigest.units) where newest >= age && UInt64(newest - age) >= first {
             let position = Int((newest - age) % UInt32(BucketDigest.units))
-            if local.cells[position] != others.cells[position] { return true }
+            if local.cells[position] != others.cells[position] {
+                return true
+            }
         }
         return false
     }
@@ -45,7 +50,10 @@ extension ByteStore {
     /// - Returns: The bucket's eviction watermark, or `nil` if the store does not hold the slot.
     /// - Complexity: O(entries in the bucket), without releasing the shard's lock.
     package func readBucket(
-        _ bucket: BucketIndex, now: Tick, withExpired: Bool = false, valueBytesMax: () -> Int,
+        _ bucket: BucketIndex,
+        now: Tick,
+        withExpired: Bool = false,
+        valueBytesMax: () -> Int,
         cacheWatermark: (CacheIndex, Stamp) -> Void = { _, _ in },
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp? {
@@ -55,7 +63,10 @@ extension ByteStore {
             var omitted = Stamp.zero
             let watermark = shard.bucket(bucket, now: now, valueBytesMax: valueBytesMax) { id, key, info, value in
                 let fresh = info.withoutStaleWindow(staleWindow(of: id.cache))
-                if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) { return omitted = max(omitted, info.stamp) }
+                if !withExpired, let expiry = fresh.expiry, now.isAtOrAfter(expiry) {
+                    omitted = max(omitted, info.stamp)
+                    return
+                }
                 body(id, key, fresh, value)
             }
             shard.transferWatermarks.visit(bucket) { cacheWatermark(CacheIndex($0), $1) }
@@ -71,7 +82,10 @@ extension ByteStore {
             guard isCompared(id.cache) else { return }
             // A tagged value is hashed like a tombstone. Peers compare these digests, so the rule is part of the wire format.
             digest.toggle(
-                hash: UInt32(truncatingIfNeeded: id.hash >> 32), stamp: info.stamp, isTombstone: info.isTombstone || info.tagCount > 0)
+                hash: UInt32(truncatingIfNeeded: id.hash >> 32),
+                stamp: info.stamp,
+                isTombstone: info.isTombstone || info.tagCount > 0
+            )
         }
         return watermark.map { BucketSummary(index: bucket, watermark: $0, digest: digest) }
     }
@@ -100,16 +114,23 @@ extension ByteStore {
     ///   - watermark: Returns the other replica's watermark for a cache, or ``Stamp/zero`` if that replica is not authoritative.
     ///   - others: The keys that the other replica has.
     package func dropStaleEntries(
-        _ bucket: BucketIndex, now: Tick, except others: Set<OwnedKey> = [], below watermark: (CacheIndex) -> Stamp
+        _ bucket: BucketIndex,
+        now: Tick,
+        except others: Set<OwnedKey> = [],
+        below watermark: (CacheIndex) -> Stamp
     ) {
         var outdated: [(KeyID, [UInt8], Stamp)] = []
         _ = readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
             let limit = watermark(id.cache)
             guard info.stamp < limit else { return }
             let ownedKey = OwnedKey(cache: id.cache, bytes: Array(key))
-            if !others.contains(ownedKey) { outdated.append((id, ownedKey.bytes, limit)) }
+            if !others.contains(ownedKey) {
+                outdated.append((id, ownedKey.bytes, limit))
+            }
         }
-        for (id, key, limit) in outdated { key.withUnsafeBytes { _ = drop(id, $0.bytes, below: limit) } }
+        for (id, key, limit) in outdated {
+            key.withUnsafeBytes { _ = drop(id, $0.bytes, below: limit) }
+        }
     }
 }
 

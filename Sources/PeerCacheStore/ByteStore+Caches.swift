@@ -7,12 +7,17 @@ extension ByteStore {
     /// - Throws: If the name exceeds 128 bytes of UTF-8, there are already 4,096 caches, or there is no room. The store is then unchanged.
     package func register(_ cache: String) throws(StoreError) -> CacheIndex {
         let bytes = cache.utf8.count
-        guard bytes <= CacheTable.nameBytesMax else { throw .cacheNameTooLong(bytes: bytes, max: CacheTable.nameBytesMax) }
+        guard bytes <= CacheTable.nameBytesMax else {
+            throw .cacheNameTooLong(bytes: bytes, max: CacheTable.nameBytesMax)
+        }
         while true {
             switch shared.caches.pointee.register(cache, shared.budget.pointee) {
-            case .index(let index): return CacheIndex(index)
-            case .full: throw .tooManyCaches(max: CacheTable.cachesMax)
-            case .needs(let bytes): try makeRoom(forFixed: bytes)
+            case .index(let index):
+                return CacheIndex(index)
+            case .full:
+                throw .tooManyCaches(max: CacheTable.cachesMax)
+            case .needs(let bytes):
+                try makeRoom(forFixed: bytes)
             }
         }
     }
@@ -22,9 +27,13 @@ extension ByteStore {
     /// - Throws: If there is no room for the additional eviction lists. The store is then unchanged.
     package func setReloadable(_ cache: CacheIndex) throws(StoreError) {
         try reloadableCaches.withLock { (caches) throws(StoreError) in
-            if caches.contains(cache) { return }
+            if caches.contains(cache) {
+                return
+            }
             let charge = caches.isEmpty ? shardCount * EvictionOrder.setCharge : 0
-            while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
+            while !shared.budget.pointee.reserve(charge) {
+                try makeRoom(forFixed: charge)
+            }
             caches.append(cache)
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in
@@ -50,19 +59,27 @@ extension ByteStore {
 
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was. This watermark is sent to every peer that
     /// takes over a slot or becomes a voter, so that no peer misses the clear.
-    package func clearWatermark(_ cache: CacheIndex) -> Stamp { shared.caches.pointee.watermark(cache.value) }
+    package func clearWatermark(_ cache: CacheIndex) -> Stamp {
+        shared.caches.pointee.watermark(cache.value)
+    }
 
     /// Frees some memory to make room for a permanent allocation of `bytes`. Callers repeat this call until the allocation fits.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
-        if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 { return }
+        if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 {
+            return
+        }
         guard freePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {
             throw .noRoom(bytes: bytes, limit: shared.budget.pointee.limit)
         }
     }
 
     /// Returns a cache's entry counts and memory use in O(shards). All fields are zero for an unknown cache.
-    package func usage(of cache: CacheIndex) -> CacheUsage { shared.caches.pointee.usage(cache.value) }
+    package func usage(of cache: CacheIndex) -> CacheUsage {
+        shared.caches.pointee.usage(cache.value)
+    }
 
     /// Returns how many entries of a cache have been evicted since the store was created.
-    package func evictions(of cache: CacheIndex) -> Int { shared.caches.pointee.evictions(cache.value) }
+    package func evictions(of cache: CacheIndex) -> Int {
+        shared.caches.pointee.evictions(cache.value)
+    }
 }

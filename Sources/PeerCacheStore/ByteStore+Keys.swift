@@ -2,7 +2,8 @@ package import PeerCacheCore
 
 extension ByteStore {
     /// A listing stops at the next bucket boundary after it has examined `entriesMax` entries or collected `keyBytesMax` bytes of keys.
-    private static let entriesMax = 16_384, keyBytesMax = 64 << 10
+    private static let entriesMax = 16_384
+    private static let keyBytesMax = 64 << 10
 
     /// Lists the keys of a cache that have values, starting at bucket `first`. Buckets are never split, so the limits may be exceeded.
     /// - Parameters:
@@ -11,9 +12,15 @@ extension ByteStore {
     /// - Returns: The first bucket that was not listed, or `BucketIndex.count` at the end.
     /// - Complexity: O(entries of all caches in these buckets). The lock is released after every few dozen entries.
     package func listKeys(
-        of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, append: (UnsafeRawBufferPointer) -> Int
+        of cache: CacheIndex,
+        from first: Int,
+        now: Tick,
+        isWanted: (Slot) -> Bool,
+        append: (UnsafeRawBufferPointer) -> Int
     ) -> Int {
-        var nextBucket = first, entries = 0, keyBytes = 0
+        var nextBucket = first
+        var entries = 0
+        var keyBytes = 0
         var hash = UInt64(max(0, first)) << 15
         while hash < 1 << 32 {
             if hash & 0x7FFF == 0 {
@@ -36,7 +43,8 @@ extension ByteStore {
     /// Returns the keys of a cache's values and cached absences, including expired ones.
     /// - Parameter hashes: The range in which the upper half of a key's hash must lie.
     package func cachedKeys(of cache: CacheIndex, hashes: ClosedRange<UInt32>) -> [[UInt8]] {
-        var keys: [[UInt8]] = [], cursor = UInt64(hashes.lowerBound)
+        var keys: [[UInt8]] = []
+        var cursor = UInt64(hashes.lowerBound)
         while cursor <= hashes.upperBound, let shard = shard(ofSlot: Int(cursor >> 18)) {
             let first = UInt32(cursor)
             cursor = shard.pointee.withLock { shard in
@@ -44,7 +52,9 @@ extension ByteStore {
                 shard.index.forEach(in: location.word) { handle in
                     let entry = shard.entries[handle]
                     guard entry.cache == cache.value, first...hashes.upperBound ~= entry.hash else { return }
-                    if entry.isAbsence || !entry.state.isTombstone { keys.append(Array(shard.key(entry))) }
+                    if entry.isAbsence || !entry.state.isTombstone {
+                        keys.append(Array(shard.key(entry)))
+                    }
                 }
                 return max(UInt64(first) + 1, shard.index.end(of: location, first))
             }
@@ -57,7 +67,10 @@ extension Shard {
     /// Visits a cache's readable keys in the index block that contains `hash`, in no particular order. Lower hashes are skipped.
     /// - Returns: The number of entries in the block, and the first hash after the block.
     fileprivate func keys(
-        of cache: UInt16, from hash: UInt32, now: Tick, _ body: (UInt32, UnsafeRawBufferPointer) -> Void
+        of cache: UInt16,
+        from hash: UInt32,
+        now: Tick,
+        _ body: (UInt32, UnsafeRawBufferPointer) -> Void
     ) -> (count: Int, next: UInt64) {
         let location = index.location(hash)
         var count = 0

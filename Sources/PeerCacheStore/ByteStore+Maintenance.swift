@@ -21,7 +21,8 @@ extension ByteStore {
     /// Drops up to `entriesMax` expired entries and returns their number. It visits the shards round-robin, and drops at most 64 entries
     /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
     package func expire(now: Tick, entriesMax: Int) -> Int {
-        var (dropped, idle) = (0, 0)
+        var dropped = 0
+        var idle = 0
         while idle < shardCount, dropped < entriesMax {
             let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
             let dropsMax = min(Self.dropsPerLock, entriesMax - dropped)
@@ -51,7 +52,11 @@ extension ByteStore {
         let isLower = bytes < shared.budget.pointee.limit
         shared.budget.pointee.setLimit(max(minimumLimit, bytes))
         updateShardLimits()
-        if isLower { for number in 0..<shardCount { lockedShards[number].withLock { $0.order.resetSizeEstimate() } } }
+        if isLower {
+            for number in 0..<shardCount {
+                lockedShards[number].withLock { $0.order.resetSizeEstimate() }
+            }
+        }
     }
 
     /// The store's statistics. Collecting them takes O(shards × caches) and locks one shard at a time.
@@ -59,7 +64,9 @@ extension ByteStore {
         var memory = StoreStatistics()
         memory.limit = shared.budget.pointee.limit
         memory.usedBytes = shared.budget.pointee.usedBytes
-        for cache in 0..<UInt16(shared.caches.pointee.count) { memory.entryBytes += usage(of: CacheIndex(cache)).bytes }
+        for cache in 0..<UInt16(shared.caches.pointee.count) {
+            memory.entryBytes += usage(of: CacheIndex(cache)).bytes
+        }
         for number in 0..<shardCount {
             let (counts, slots) = lockedShards[number].withLock { ($0.counts, $0.slots.storedCount) }
             memory.entries += counts.entries - counts.tombstones
@@ -79,8 +86,12 @@ extension ByteStore {
     private func shrink(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.isExceeded, idle < shardCount {
-            if shared.arena.pointee.trim(shared.budget.pointee) > 0 { continue }
-            if bytesLeft <= 0 { return true }
+            if shared.arena.pointee.trim(shared.budget.pointee) > 0 {
+                continue
+            }
+            if bytesLeft <= 0 {
+                return true
+            }
             let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
             bytesLeft -= slice.bytes
@@ -92,7 +103,9 @@ extension ByteStore {
     private func collectTombstones(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
         var idle = 0
         while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
-            if bytesLeft <= 0 { return true }
+            if bytesLeft <= 0 {
+                return true
+            }
             let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
             idle = slice.dropped == 0 ? idle + 1 : 0
             bytesLeft -= slice.bytes
@@ -106,10 +119,16 @@ extension ByteStore {
         for number in 0..<shardCount {
             let memory = BudgetedMemory(shared)
             while let isGranted = lockedShards[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
-                if bytesLeft <= 0 { return true }
+                if bytesLeft <= 0 {
+                    return true
+                }
                 bytesLeft -= Arena.pageBytes
-                if isGranted { continue }
-                if shared.budget.pointee.isExceeded { break }  // Sketches will shrink as values are evicted.
+                if isGranted {
+                    continue
+                }
+                if shared.budget.pointee.isExceeded {
+                    break
+                }  // Sketches will shrink as values are evicted.
                 guard freePages(1, from: number, except: nil) > 0 else { return false }
                 // Small sketches and removal cause tables live on the heap. Decommit the freed pages, so that the budget has room for them.
                 _ = shared.arena.pointee.trim(shared.budget.pointee, for: BudgetedMemory.heapCharge(LineTable.pieceBytes))
@@ -128,18 +147,24 @@ extension ByteStore {
             state.isAtShardStart = true
         }
         while state.clearCountSwept != currentClearCount {
-            if bytesLeft <= 0 { return true }
+            if bytesLeft <= 0 {
+                return true
+            }
             let starts = state.isAtShardStart
             let bytesMax = bytesLeft
             let slice = lockedShards[state.clearingShard].withLock { shard in
-                if starts { shard.startClearing() }
+                if starts {
+                    shard.startClearing()
+                }
                 return shard.dropCleared(scanMax: Self.scansPerLock, bytesMax: bytesMax)
             }
             bytesLeft -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
             state.isAtShardStart = slice.isComplete
             guard slice.isComplete else { continue }
             state.clearingShard += 1
-            if state.clearingShard == shardCount { state.clearCountSwept = currentClearCount }
+            if state.clearingShard == shardCount {
+                state.clearCountSwept = currentClearCount
+            }
         }
         return false
     }

@@ -9,9 +9,15 @@ extension ByteStore {
     /// - Parameter hashes: The hashes of the keys, ideally ``prefetchBatchSize`` at a time.
     package func prefetch(_ hashes: ArraySlice<UInt64>) {
         withUnsafeTemporaryAllocation(of: Int.self, capacity: hashes.count) { offsets in
-            for (position, hash) in zip(offsets.indices, hashes) { offsets[position] = reader.prefetchLine(hash) }
-            for (position, hash) in zip(offsets.indices, hashes) { offsets[position] = reader.prefetchEntry(hash, line: offsets[position]) }
-            for offset in offsets { reader.prefetchBytes(entry: offset) }
+            for (position, hash) in zip(offsets.indices, hashes) {
+                offsets[position] = reader.prefetchLine(hash)
+            }
+            for (position, hash) in zip(offsets.indices, hashes) {
+                offsets[position] = reader.prefetchEntry(hash, line: offsets[position])
+            }
+            for offset in offsets {
+                reader.prefetchBytes(entry: offset)
+            }
         }
     }
 }
@@ -33,7 +39,8 @@ extension StoreReader {
     @inline(__always)
     fileprivate func prefetchEntry(_ hash: UInt64, line: Int) -> Int {
         guard line != 0 else { return 0 }
-        let line = IndexLine(address: base + line), positions = line.matches(UInt8(truncatingIfNeeded: hash &>> 32)).positions
+        let line = IndexLine(address: base + line)
+        let positions = line.matches(UInt8(truncatingIfNeeded: hash &>> 32)).positions
         guard positions != 0 else { return 0 }
         let offset = Int(line.handle(positions.trailingZeroBitCount)) &* 16
         guard Arena.contains(offset, EntryRef.bytes, arena.pointee.readableEnd) else { return 0 }
@@ -46,7 +53,10 @@ extension StoreReader {
     fileprivate func prefetchBytes(entry offset: Int) {
         guard offset != 0 else { return }
         // The entry may be half written, but prefetching an invalid address is harmless.
-        let entry = EntryRef(address: base + offset), chunk = base + Int(entry.chunk) &* 8
-        for line in 0..<min(Self.linesMax, Int(entry.contentBytes) / 64 + 2) { peercache_prefetch(chunk + line &* 64) }
+        let entry = EntryRef(address: base + offset)
+        let chunk = base + Int(entry.chunk) &* 8
+        for line in 0..<min(Self.linesMax, Int(entry.contentBytes) / 64 + 2) {
+            peercache_prefetch(chunk + line &* 64)
+        }
     }
 }

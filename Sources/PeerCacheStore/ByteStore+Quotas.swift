@@ -19,12 +19,18 @@ extension ByteStore {
             let charge = keepsOwnSet ? 0 : shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
             if bytes != nil, !hasQuota {
-                guard quotas.count < EvictionOrder.quotasMax else { throw .tooManyQuotas(max: EvictionOrder.quotasMax) }
-                while !shared.budget.pointee.reserve(charge) { try makeRoom(forFixed: charge) }
+                guard quotas.count < EvictionOrder.quotasMax else {
+                    throw .tooManyQuotas(max: EvictionOrder.quotasMax)
+                }
+                while !shared.budget.pointee.reserve(charge) {
+                    try makeRoom(forFixed: charge)
+                }
                 quotas.append(cache.value)
             }
             if (bytes != nil) != hasQuota, !keepsOwnSet {
-                for number in 0..<shardCount { lockedShards[number].withLock { $0.setHasQuota(bytes != nil, cache.value) } }
+                for number in 0..<shardCount {
+                    lockedShards[number].withLock { $0.setHasQuota(bytes != nil, cache.value) }
+                }
             }
             cacheState.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
             if bytes == nil, hasQuota {
@@ -54,7 +60,9 @@ extension ByteStore {
     func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
-                if lockedShards[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 { break }
+                if lockedShards[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 {
+                    break
+                }
             }
         }
     }
@@ -77,13 +85,16 @@ extension Shard {
         guard incoming <= quota else { return false }
         let replaced = found != 0 && !entries[found].state.isTombstone ? charge(entries[found]) : 0
         let excess = shared.caches.pointee.valueBytes(cache) + incoming - replaced - quota
-        if excess > 0 { _ = evict(cache, bytes: excess, incoming: incoming, sparing: found) }
+        if excess > 0 {
+            _ = evict(cache, bytes: excess, incoming: incoming, sparing: found)
+        }
         return true
     }
 
     /// Evicts up to 256 values of a cache that has a quota, until `bytes` have been freed. Returns the number of bytes freed.
     mutating func evict(_ cache: UInt16, bytes: Int, incoming: Int = 0, sparing spared: UInt32 = 0) -> Int {
-        var (freed, dropped) = (0, 0)
+        var freed = 0
+        var dropped = 0
         while freed < bytes, dropped < Self.evictionsMax {
             let victim = order.victim(of: cache, incoming: incoming, sparing: spared, entries)
             guard victim != 0 else { break }

@@ -16,18 +16,26 @@ extension ByteStore {
     /// block writers, and the copy restarts if the value changes. After a miss, the contents of `destination` are undefined.
     /// - Parameter withTags: Whether to copy the tags before the value.
     package func copy(
-        _ id: KeyID, _ key: RawSpan, into destination: UnsafeMutableRawBufferPointer, now: Tick, withTags: Bool = false
+        _ id: KeyID,
+        _ key: RawSpan,
+        into destination: UnsafeMutableRawBufferPointer,
+        now: Tick,
+        withTags: Bool = false
     ) -> ReadResult {
         key.withUnsafeBytes { key in
             withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
                 let found = readOptimistically(id, key, now: now, start)
                 switch found.outcome {
-                case .miss: return .miss
-                case .needsLock: return slowCopy(id, key, into: destination, now: now, withTags: withTags)
+                case .miss:
+                    return .miss
+                case .needsLock:
+                    return slowCopy(id, key, into: destination, now: now, withTags: withTags)
                 case .hit:
                     let bytes = Int(found.valueBytes)
-                    guard bytes <= destination.count else { return .tooSmall(found.info) }
+                    guard bytes <= destination.count else {
+                        return .tooSmall(found.info)
+                    }
                     if let target = destination.baseAddress {
                         target.copyMemory(from: start + ChunkLayout.header + key.count, byteCount: bytes)
                     }
@@ -39,28 +47,47 @@ extension ByteStore {
 
     @inline(never)
     private func slowCopy(
-        _ id: KeyID, _ key: UnsafeRawBufferPointer, into destination: UnsafeMutableRawBufferPointer, now: Tick, withTags: Bool
+        _ id: KeyID,
+        _ key: UnsafeRawBufferPointer,
+        into destination: UnsafeMutableRawBufferPointer,
+        now: Tick,
+        withTags: Bool
     ) -> ReadResult {
         for attempt in 1...Self.attempts {
             // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
             let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
             let (result, isCopied) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
-                guard let entry = shard.findAndRecordHit(id, key, now: now) else { return (.miss, true) }
-                let info = entry.info, range = info.range(withTags: withTags)
-                guard range.count <= destination.count else { return (.tooSmall(info), true) }
-                guard range.count <= stepMax else { return (.hit(info), false) }
-                if let start = destination.baseAddress { shard.copyContent(entry, range, to: start) }
+                guard let entry = shard.findAndRecordHit(id, key, now: now) else {
+                    return (.miss, true)
+                }
+                let info = entry.info
+                let range = info.range(withTags: withTags)
+                guard range.count <= destination.count else {
+                    return (.tooSmall(info), true)
+                }
+                guard range.count <= stepMax else {
+                    return (.hit(info), false)
+                }
+                if let start = destination.baseAddress {
+                    shard.copyContent(entry, range, to: start)
+                }
                 return (.hit(info), true)
             }
             guard !isCopied, case .hit(let info) = result, let start = destination.baseAddress else { return result }
-            if copyInSteps(id, key, info, info.range(withTags: withTags), to: start) { return result }
+            if copyInSteps(id, key, info, info.range(withTags: withTags), to: start) {
+                return result
+            }
         }
         return .miss
     }
 
     /// Copies a value in steps. Returns `false` if the value was replaced meanwhile. Stamps are unique, so any write changes `info`.
     private func copyInSteps(
-        _ id: KeyID, _ key: UnsafeRawBufferPointer, _ info: EntryInfo, _ part: Range<Int>, to start: UnsafeMutableRawPointer
+        _ id: KeyID,
+        _ key: UnsafeRawBufferPointer,
+        _ info: EntryInfo,
+        _ part: Range<Int>,
+        to start: UnsafeMutableRawPointer
     ) -> Bool {
         // Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks in total.
         let step = max(Self.stepBytes, part.count / 16)
@@ -93,15 +120,22 @@ extension ByteStore {
     /// - Returns: `false` if the key is missing, removed, expired or cleared. `body` is not called then.
     @discardableResult
     package func visit(
-        _ id: KeyID, _ key: RawSpan, now: Tick, upTo limit: Int = .max, withTags: Bool = false, _ body: (EntryInfo, RawSpan) -> Void
+        _ id: KeyID,
+        _ key: RawSpan,
+        now: Tick,
+        upTo limit: Int = .max,
+        withTags: Bool = false,
+        _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
         key.withUnsafeBytes { key in
             withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
                 let found = readOptimistically(id, key, now: now, start)
                 switch found.outcome {
-                case .miss: return false
-                case .needsLock: return slowVisit(id, key, now: now, limit, withTags: withTags, body)
+                case .miss:
+                    return false
+                case .needsLock:
+                    return slowVisit(id, key, now: now, limit, withTags: withTags, body)
                 case .hit:
                     let value = UnsafeRawBufferPointer(start: start + ChunkLayout.header + key.count, count: Int(found.valueBytes))
                     body(found.info, value.bytes)
@@ -113,13 +147,24 @@ extension ByteStore {
 
     @inline(never)
     private func slowVisit(
-        _ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ limit: Int, withTags: Bool, _ body: (EntryInfo, RawSpan) -> Void
+        _ id: KeyID,
+        _ key: UnsafeRawBufferPointer,
+        now: Tick,
+        _ limit: Int,
+        withTags: Bool,
+        _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
-        enum Step { case done(Bool), copy(EntryInfo) }
+        enum Step {
+            case done(Bool)
+            case copy(EntryInfo)
+        }
         for attempt in 1...Self.attempts {
             let step = shard(of: id).pointee.withLock { shard -> Step in
-                guard let entry = shard.findAndRecordHit(id, key, now: now) else { return .done(false) }
-                let info = entry.info, range = info.range(withTags: withTags)
+                guard let entry = shard.findAndRecordHit(id, key, now: now) else {
+                    return .done(false)
+                }
+                let info = entry.info
+                let range = info.range(withTags: withTags)
                 if info.valueBytes > limit {
                     body(info, RawSpan())
                     return .done(true)
@@ -128,15 +173,20 @@ extension ByteStore {
                     body(info, UnsafeRawBufferPointer(rebasing: content[range]).bytes)
                     return .done(true)
                 }
-                guard attempt == Self.attempts else { return .copy(info) }
+                guard attempt == Self.attempts else {
+                    return .copy(info)
+                }
                 return withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
-                    if let start = buffer.baseAddress { shard.copyContent(entry, range, to: start) }
+                    if let start = buffer.baseAddress {
+                        shard.copyContent(entry, range, to: start)
+                    }
                     body(info, UnsafeRawBufferPointer(buffer).bytes)
                     return .done(true)
                 }
             }
             switch step {
-            case .done(let isHit): return isHit
+            case .done(let isHit):
+                return isHit
             case .copy(let info):
                 let range = info.range(withTags: withTags)
                 let isHit = withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
@@ -144,7 +194,9 @@ extension ByteStore {
                     body(info, UnsafeRawBufferPointer(buffer).bytes)
                     return true
                 }
-                if isHit { return true }
+                if isHit {
+                    return true
+                }
             }
         }
         return false
@@ -154,12 +206,19 @@ extension ByteStore {
 
     /// Tries to read an entry without the lock. If the outcome is `.needsLock`, the caller must repeat the read under the shard's lock.
     @inline(__always)
-    private func readOptimistically(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick, _ buffer: UnsafeMutableRawPointer)
+    private func readOptimistically(
+        _ id: KeyID,
+        _ key: UnsafeRawBufferPointer,
+        now: Tick,
+        _ buffer: UnsafeMutableRawPointer
+    )
         -> OptimisticRead
     {
         let lockedShard = shard(of: id)
         let seqLock = reader.seqLock(Slot(hash: id.hash).index &>> shardShift)
-        if shared.estimator.pointee.isSampled(id.hash) { shared.estimator.pointee.read(id.hash, now: now) }
+        if shared.estimator.pointee.isSampled(id.hash) {
+            shared.estimator.pointee.read(id.hash, now: now)
+        }
         for _ in 0..<Self.attempts {
             let number = seqLock.beginRead()
             guard number & 1 == 0 else { continue }
@@ -173,7 +232,9 @@ extension ByteStore {
             if seqLock.hitFilter.shouldRecordHit(found.tail) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = lockedShard.pointee.withLockIfAvailable { shard in
-                    if seqLock.beginRead() == number { shard.order.hit(found.handle, shard.entries) }
+                    if seqLock.beginRead() == number {
+                        shard.order.hit(found.handle, shard.entries)
+                    }
                 }
             }
             return found
@@ -184,7 +245,11 @@ extension ByteStore {
 
 /// The result of an optimistic read, with a snapshot of the entry's header if the key was found.
 struct OptimisticRead {
-    enum Outcome { case hit, miss, needsLock }
+    enum Outcome {
+        case hit
+        case miss
+        case needsLock
+    }
 
     var outcome: Outcome
     var handle: UInt32 = 0
@@ -198,12 +263,17 @@ struct OptimisticRead {
     private var state: EntryRef.State { EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
 
     @inline(__always)
-    func isUnreadable(at now: Tick) -> Bool { state.isTombstone || state.expires && now.isAtOrAfter(Tick(expiry)) }
+    func isUnreadable(at now: Tick) -> Bool {
+        state.isTombstone || state.expires && now.isAtOrAfter(Tick(expiry))
+    }
 
     var info: EntryInfo {
         EntryInfo(
-            stamp: Stamp(clock: clock, origin: origin), expiry: state.expires ? Tick(expiry) : nil, valueBytes: Int(valueBytes),
-            isTombstone: state.isTombstone)
+            stamp: Stamp(clock: clock, origin: origin),
+            expiry: state.expires ? Tick(expiry) : nil,
+            valueBytes: Int(valueBytes),
+            isTombstone: state.isTombstone
+        )
     }
 }
 
@@ -227,14 +297,18 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
     }
 
     @inline(__always)
-    func seqLock(_ shard: Int) -> SeqLock { SeqLock(seqLocks + shard &* SeqLock.bytes) }
+    func seqLock(_ shard: Int) -> SeqLock {
+        SeqLock(seqLocks + shard &* SeqLock.bytes)
+    }
 
     /// Looks up a key. Each candidate entry's key and value are copied to `buffer`, and `key` is then compared with the copy.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> OptimisticRead {
         let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
         let end = arena.pointee.readableEnd
-        guard let block = block(hash, end) else { return OptimisticRead(outcome: .miss) }
+        guard let block = block(hash, end) else {
+            return OptimisticRead(outcome: .miss)
+        }
         let lines = block.lines
         var number = ShardIndex.line(hash, lines)
         for _ in 0..<ShardIndex.probeMax {
@@ -248,7 +322,9 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
                     return found
                 }
             }
-            if overflow == 0 { break }
+            if overflow == 0 {
+                break
+            }
             number = number &+ 1 == lines ? 0 : number &+ 1
         }
         return OptimisticRead(outcome: .miss)
@@ -270,9 +346,16 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
 
     @inline(__always)
     private func readEntry(
-        _ handle: UInt32, _ hash: UInt32, _ cache: UInt16, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer, _ end: Int
+        _ handle: UInt32,
+        _ hash: UInt32,
+        _ cache: UInt16,
+        _ key: UnsafeRawBufferPointer,
+        _ buffer: UnsafeMutableRawPointer,
+        _ end: Int
     ) -> OptimisticRead {
-        guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else { return OptimisticRead(outcome: .miss) }
+        guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else {
+            return OptimisticRead(outcome: .miss)
+        }
         let address = base + Int(handle) &* 16
         let head = RelaxedAtomics.load(address)
         let lastWord = RelaxedAtomics.load(address + 24)
@@ -287,9 +370,13 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
             return OptimisticRead(outcome: .needsLock)
         }
         let chunk = Int(head &>> 32) &* 8
-        guard Arena.contains(chunk, (total &+ 7) & ~7, end) else { return OptimisticRead(outcome: .needsLock) }
+        guard Arena.contains(chunk, (total &+ 7) & ~7, end) else {
+            return OptimisticRead(outcome: .needsLock)
+        }
         let first = RelaxedAtomics.load(base + chunk)
-        guard Int(first & 0xFFFF) == key.count else { return OptimisticRead(outcome: .miss) }
+        guard Int(first & 0xFFFF) == key.count else {
+            return OptimisticRead(outcome: .miss)
+        }
         RelaxedAtomics.store(buffer, first)
         RelaxedAtomics.copy(to: buffer + 8, from: base + chunk + 8, bytes: total &- 8)
         if let start = key.baseAddress {
@@ -298,8 +385,14 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
             }
         }
         return OptimisticRead(
-            outcome: .hit, handle: handle, valueBytes: valueBytes, expiry: UInt32(truncatingIfNeeded: lengths &>> 32),
-            clock: RelaxedAtomics.load(address + 16), origin: UInt32(truncatingIfNeeded: lastWord), tail: tail)
+            outcome: .hit,
+            handle: handle,
+            valueBytes: valueBytes,
+            expiry: UInt32(truncatingIfNeeded: lengths &>> 32),
+            clock: RelaxedAtomics.load(address + 16),
+            origin: UInt32(truncatingIfNeeded: lastWord),
+            tail: tail
+        )
     }
 }
 
@@ -309,7 +402,9 @@ extension ByteStore {
         shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.withLock { shard in
             let entries = shard.entries
             let handle = shard.index.find(hash) { entries[$0].hash == hash && entries[$0].cache == cache.value }
-            if handle != 0, !entries[handle].state.isTombstone { shard.order.hit(handle, entries) }
+            if handle != 0, !entries[handle].state.isTombstone {
+                shard.order.hit(handle, entries)
+            }
         }
     }
 }

@@ -33,8 +33,11 @@ extension ByteStore {
         }
         return shared.estimator.pointee.estimate(
             ModelCapacities(
-                half: room(memory.limit / 2, shards: max(1, shardCount / 2)), same: room(memory.limit, shards: shardCount),
-                double: room(2 * memory.limit, shards: shardCount)))
+                half: room(memory.limit / 2, shards: max(1, shardCount / 2)),
+                same: room(memory.limit, shards: shardCount),
+                double: room(2 * memory.limit, shards: shardCount)
+            )
+        )
     }
 }
 
@@ -44,12 +47,15 @@ extension Shard {
         if handle != 0 {
             let entry = entries[handle]
             switch causeIfUnreadable(entry, now: now) {
-            case .expired: return RemovalRecord(cause: .expired, at: Tick(entry.expiry))
+            case .expired:
+                return RemovalRecord(cause: .expired, at: Tick(entry.expiry))
             case .removed:
                 let stamp = entry.state.isTombstone ? entry.stamp : shared.caches.pointee.watermark(entry.cache)
                 return RemovalRecord(cause: .removed, at: Tick(milliseconds: stamp.milliseconds), stamp: stamp)
-            case let cause?: return RemovalRecord(cause: cause, at: now)
-            case nil: break
+            case let cause?:
+                return RemovalRecord(cause: cause, at: now)
+            case nil:
+                break
             }
         }
         return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.cause, at: $0.at) }
@@ -57,23 +63,39 @@ extension Shard {
 
     /// Returns the reason why reading this entry is a miss. Returns `nil` for a readable value and for a cached "not found" result.
     func causeIfUnreadable(_ entry: EntryRef, now: Tick) -> RemovalCause? {
-        if entry.state.isTombstone { return .removed }
-        if entry.isAbsence { return nil }
-        if isCleared(entry) { return entry.tagCount > 0 && hasRemovedTag(entry) ? .tagged : .removed }
+        if entry.state.isTombstone {
+            return .removed
+        }
+        if entry.isAbsence {
+            return nil
+        }
+        if isCleared(entry) {
+            return entry.tagCount > 0 && hasRemovedTag(entry) ? .tagged : .removed
+        }
         return entry.isExpired(at: now) ? .expired : nil
     }
 
     /// Returns the removal cause to record for an entry that is being dropped. Returns `nil` for a cached "not found" result.
     func cause(of entry: EntryRef, _ reason: DropReason) -> RemovalCause? {
-        if let cause = causeIfUnreadable(entry, now: now) { return cause }
-        if entry.isAbsence { return nil }
+        if let cause = causeIfUnreadable(entry, now: now) {
+            return cause
+        }
+        if entry.isAbsence {
+            return nil
+        }
         switch reason {
-        case .evicted: return .evicted
-        case .expired, .due: return .expired
-        case .collected, .cleared: return .removed
-        case .outdated: return .outdated
-        case .released: return .released
-        case .discarded(let cause): return cause
+        case .evicted:
+            return .evicted
+        case .expired, .due:
+            return .expired
+        case .collected, .cleared:
+            return .removed
+        case .outdated:
+            return .outdated
+        case .released:
+            return .released
+        case .discarded(let cause):
+            return cause
         }
     }
 
@@ -117,9 +139,12 @@ extension Shard {
     /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.
     @inline(__always)
     func recordSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
-        let hash = request.id.hash, sample = shared.estimator
+        let hash = request.id.hash
+        let sample = shared.estimator
         guard sample.pointee.isSampled(hash) else { return }
-        if request.isTombstone || order.hasSet(of: entry.cache) { return sample.pointee.removed(hash) }
+        if request.isTombstone || order.hasSet(of: entry.cache) {
+            return sample.pointee.removed(hash)
+        }
         sample.pointee.recordWrite(hash, cost: charge(entry), expiry: expiry, explicit: request.isExplicit)
     }
 }

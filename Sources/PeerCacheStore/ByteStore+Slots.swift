@@ -8,7 +8,9 @@ extension ByteStore {
 
     /// Adopts every slot (see ``adopt(_:)``). Call this when the peer owns all slots and has no data to receive from other peers.
     package func adoptAllSlots() {
-        for number in 0..<shardCount { lockedShards[number].withLock { $0.slots.adoptAllSlots() } }
+        for number in 0..<shardCount {
+            lockedShards[number].withLock { $0.slots.adoptAllSlots() }
+        }
     }
 
     /// Makes a slot writable so that it can receive entries of `caches` from another peer. This takes O(caches). These caches use

@@ -2,7 +2,8 @@ internal import PeerCacheCore
 
 /// Implements tag removal. These methods keep the ``TagRemovalLog`` within the memory limit, and drop the values whose tags were removed.
 extension ByteStore {
-    private static let tagSlotsMin = 128, tagSlotsMax = 1 << 17
+    private static let tagSlotsMin = 128
+    private static let tagSlotsMax = 1 << 17
     /// The sweep releases a shard's lock after it has examined about this many entries and tags.
     private static let tagSweepWorkPerLock = 2048
 
@@ -22,7 +23,9 @@ extension ByteStore {
             while !isInserted {
                 log.maintenance.withLock { maintenance in
                     isInserted = log.insert(record, in: cache)
-                    if !isInserted { makeRoomForTagRemovals(&maintenance) }
+                    if !isInserted {
+                        makeRoomForTagRemovals(&maintenance)
+                    }
                 }
             }
         }
@@ -31,7 +34,9 @@ extension ByteStore {
     /// Drops a cache's tagged values that were written at or before `clock`, in O(entries in the store). This is the fallback when this
     /// peer has missed some tag removals, and the other peers no longer have the records of those removals.
     package func removeAllTaggedValues(in cache: CacheIndex, through clock: UInt64) {
-        if tagLog.hasDroppedAll(in: cache, through: clock) { return }
+        if tagLog.hasDroppedAll(in: cache, through: clock) {
+            return
+        }
         defer { tagLog.recordDroppedAll(in: cache, through: clock) }
         var cursor: UInt64? = 0
         while let start = cursor {
@@ -56,11 +61,14 @@ extension ByteStore {
     /// Takes one step towards making room in a full tag log. The log's current generation doubles in size, up to `limit / 64` bytes. When
     /// it can no longer grow, each call sweeps another part of the store. The call that completes the sweep starts a new generation.
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
-        let log = tagLog, slotCount = log.slotCount
+        let log = tagLog
+        let slotCount = log.slotCount
         let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
         let larger = max(Self.tagSlotsMin, slotCount * 2)
         guard slotCount == 0 || larger <= slotsMax else {
-            if continueTagSweep(&maintenance) { return }
+            if continueTagSweep(&maintenance) {
+                return
+            }
             log.rotate()
             maintenance.sweepCursor = 0
             return
@@ -72,7 +80,11 @@ extension ByteStore {
     private func reserveForTags(_ bytes: Int) {
         while !shared.budget.pointee.reserve(bytes) {
             // A tag removal must not be lost, so exceed the limit if eviction fails. The regular sweep frees the excess later.
-            do { try makeRoom(forFixed: bytes) } catch { return shared.budget.pointee.forceReserve(bytes) }
+            do {
+                try makeRoom(forFixed: bytes)
+            } catch {
+                return shared.budget.pointee.forceReserve(bytes)
+            }
         }
     }
 
@@ -107,13 +119,16 @@ extension Shard {
     @inline(never)
     func mustDiscardForRemovedTag(_ request: WriteRequest, _ stamp: Stamp) -> Bool {
         let log = shared.tags.pointee
-        if request.isExplicit { return log.isRemovedByPreviousGeneration(request.tags, in: request.id.cache, clock: stamp.clock) }
+        if request.isExplicit {
+            return log.isRemovedByPreviousGeneration(request.tags, in: request.id.cache, clock: stamp.clock)
+        }
         return log.isRemoved(request.tags, in: request.id.cache, clock: stamp.clock, assumeDiscardedMatch: true)
     }
 
     /// Calls `body` with the entry's tags. The tags are stored after the key, and always fit into the first chunk.
     func withTags<Result>(_ entry: EntryRef, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
-        let key = key(entry), end = key.baseAddress.map { $0 + key.count }
+        let key = key(entry)
+        let end = key.baseAddress.map { $0 + key.count }
         return body(UnsafeRawBufferPointer(start: end, count: end == nil ? 0 : Int(entry.tagCount) * ValueTags.tagBytes))
     }
 
@@ -121,7 +136,9 @@ extension Shard {
     /// value's own stamp. That lets an update detect a tag removal that happened after the update read the value.
     func latestKnownStamp(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> Stamp {
         let handle = find(id, key)
-        guard handle != 0 else { return watermark(id) }
+        guard handle != 0 else {
+            return watermark(id)
+        }
         let entry = entries[handle]
         guard isCleared(entry) else { return entry.stamp }
         return entry.tagCount > 0 ? max(watermark(id), entry.stamp.successor) : watermark(id)
@@ -129,16 +146,22 @@ extension Shard {
 
     /// Drops matching tagged values, one block of the index at a time, and returns the hash at which to continue.
     fileprivate mutating func dropTaggedValues(
-        from start: UInt64, workMax: Int, where isRemoved: (borrowing Shard, EntryRef) -> Bool
+        from start: UInt64,
+        workMax: Int,
+        where isRemoved: (borrowing Shard, EntryRef) -> Bool
     ) -> UInt64 {
-        var cursor = start, work = 0
+        var cursor = start
+        var work = 0
         while cursor < index.hashes.upperBound, work < workMax {
-            let hash = UInt32(truncatingIfNeeded: cursor), location = index.location(hash)
+            let hash = UInt32(truncatingIfNeeded: cursor)
+            let location = index.location(hash)
             cursor = index.end(of: location, hash)
             index.withHandles(in: location.word) { handles in
                 for handle in handles {
                     work += 1 + Int(entries[handle].tagCount)
-                    if entries[handle].tagCount > 0, isRemoved(self, entries[handle]) { drop(handle, .cleared) }
+                    if entries[handle].tagCount > 0, isRemoved(self, entries[handle]) {
+                        drop(handle, .cleared)
+                    }
                 }
             }
         }

@@ -18,13 +18,20 @@ extension ByteStore {
     ///     result is `.notReplica`. If it returns `nil` or too low a stamp, nothing is written, but other entries may have been evicted.
     /// - Returns: The result and the new stamp. The stamp is ``Stamp/zero`` if the result is `.notReplica` or `.aborted`.
     package func set(
-        _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), ttl: Duration?, now: Tick,
+        _ id: KeyID,
+        _ key: RawSpan,
+        value: RawSpan,
+        tags: UnsafeRawBufferPointer = .init(start: nil, count: 0),
+        ttl: Duration?,
+        now: Tick,
         makeStamp: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
                 write(
-                    WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now), makeStamp: makeStamp)
+                    WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now),
+                    makeStamp: makeStamp
+                )
             }
         }
     }
@@ -36,7 +43,12 @@ extension ByteStore {
     ///     its version, and the result is `.discarded`.
     ///   - keepUntil: The time until which the tombstone is kept, if memory allows.
     package func remove(
-        _ id: KeyID, _ key: RawSpan, version: UInt64? = nil, keepUntil: Tick, now: Tick, makeStamp: (Stamp) -> Stamp?
+        _ id: KeyID,
+        _ key: RawSpan,
+        version: UInt64? = nil,
+        keepUntil: Tick,
+        now: Tick,
+        makeStamp: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             withTombstone(version, keepUntil) { content in
@@ -46,15 +58,23 @@ extension ByteStore {
     }
 
     private func withTombstone<R>(_ version: UInt64?, _ keepUntil: Tick, _ body: (WriteRequest.Content) -> R) -> R {
-        guard let version else { return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keepUntil: keepUntil)) }
+        guard let version else {
+            return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keepUntil: keepUntil))
+        }
         return withUnsafeBytes(of: version.bigEndian) { body(.tombstone($0, keepUntil: keepUntil)) }
     }
 
     /// Applies a value that already has a stamp, such as a loaded value, a replicated write or a transferred entry. The caller must have
     /// checked that the stamp is not too far ahead of the clock.
     package func apply(
-        _ id: KeyID, _ key: RawSpan, value: RawSpan, tags: UnsafeRawBufferPointer = .init(start: nil, count: 0), stamp: Stamp,
-        ttl: Duration?, kind: WriteKind, now: Tick
+        _ id: KeyID,
+        _ key: RawSpan,
+        value: RawSpan,
+        tags: UnsafeRawBufferPointer = .init(start: nil, count: 0),
+        stamp: Stamp,
+        ttl: Duration?,
+        kind: WriteKind,
+        now: Tick
     ) -> WriteResult {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
@@ -64,7 +84,14 @@ extension ByteStore {
     }
 
     /// Applies a removal that already has a stamp.
-    package func applyTombstone(_ id: KeyID, _ key: RawSpan, version: UInt64? = nil, stamp: Stamp, keepUntil: Tick, now: Tick)
+    package func applyTombstone(
+        _ id: KeyID,
+        _ key: RawSpan,
+        version: UInt64? = nil,
+        stamp: Stamp,
+        keepUntil: Tick,
+        now: Tick
+    )
         -> WriteResult
     {
         key.withUnsafeBytes { key in
@@ -89,7 +116,9 @@ extension ByteStore {
 
     /// Writes with `stamp`, or with the stamp that `makeStamp` returns if `stamp` is `nil`.
     func write(_ request: WriteRequest, stamp: Stamp? = nil, makeStamp: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
-        guard let cacheState = shared.caches.pointee.state(request.id.cache.value) else { return (.notReplica, .zero) }
+        guard let cacheState = shared.caches.pointee.state(request.id.cache.value) else {
+            return (.notReplica, .zero)
+        }
         _ = reader.prefetchLine(request.id.hash)  // Overlap this cache miss with that of the lock.
         let ownShard = shard(of: request.id)
         var request = request
@@ -97,7 +126,8 @@ extension ByteStore {
         var pending = PendingWrite()
         var rounds = 0
         while true {
-            let (mayWait, mayChooseDonor) = (rounds < Self.roundsMax, rounds < Self.donorRoundsMax)
+            let mayWait = rounds < Self.roundsMax
+            let mayChooseDonor = rounds < Self.donorRoundsMax
             let step = ownShard.pointee.withLock {
                 $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, makeStamp: makeStamp)
             }
@@ -108,10 +138,13 @@ extension ByteStore {
                     enforceQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
                 }
                 return (result, stamp)
-            case .retry: break
+            case .retry:
+                break
             case .blocked(let donor):
                 // No lock is held here. If no other shard can free a page, allow only one more attempt.
-                if freePages(1, from: donor, except: ownShard) == 0, !mayChooseDonor { rounds = Self.roundsMax }
+                if freePages(1, from: donor, except: ownShard) == 0, !mayChooseDonor {
+                    rounds = Self.roundsMax
+                }
             }
         }
     }
@@ -121,7 +154,9 @@ extension ByteStore {
         var freed = 0
         for step in 0..<shardCount where freed < pages {
             let donorShard = lockedShards + (donor + step) % shardCount
-            if donorShard == ownShard { continue }
+            if donorShard == ownShard {
+                continue
+            }
             let needed = pages - freed
             freed += donorShard.pointee.withLock { $0.freePages(needed, dropsMax: Shard.evictionsMax).pages }
         }

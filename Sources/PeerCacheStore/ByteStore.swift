@@ -48,18 +48,28 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     ///   - limitMax: The highest limit that ``setLimit(_:)`` may set later. The default is `4 * limit`.
     ///   - isExactLRU: Whether ``PolicyKind/lru`` moves an entry to the front on every hit, instead of only occasionally (see ``EraClock``).
     package init(
-        limit: Int, policy: PolicyKind = .lru, shards: Int?, pages: PageSource = PageSource(), limitMax: Int? = nil,
+        limit: Int,
+        policy: PolicyKind = .lru,
+        shards: Int?,
+        pages: PageSource = PageSource(),
+        limitMax: Int? = nil,
         isExactLRU: Bool = false
     ) throws(StoreError) {
-        guard limit >= Self.limitMin else { throw .limitTooSmall(bytes: limit, minimum: Self.limitMin) }
+        guard limit >= Self.limitMin else {
+            throw .limitTooSmall(bytes: limit, minimum: Self.limitMin)
+        }
         let shardsMax = min(Self.shardsMax, Self.powerOfTwo(atMost: limit / (64 << 10)))
         let count = shards ?? Self.powerOfTwo(atMost: min(32, max(limit / (16 << 20), min(8, limit / (4 << 20)))))
-        guard count >= 1, count <= shardsMax, count.nonzeroBitCount == 1 else { throw .invalidShards(count: count, max: shardsMax) }
+        guard count >= 1, count <= shardsMax, count.nonzeroBitCount == 1 else {
+            throw .invalidShards(count: count, max: shardsMax)
+        }
 
         let plan = FixedLayout(limit: limit, shards: count)
         let fixedCharge = plan.bytes + count * Self.shardCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
         let arenaBytes = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
-        guard let fixed = pages.reserve(plan.bytes) else { throw .noMemory(bytes: plan.bytes) }
+        guard let fixed = pages.reserve(plan.bytes) else {
+            throw .noMemory(bytes: plan.bytes)
+        }
         guard pages.commit(fixed.base, plan.bytes),
             let arena = Arena(bytes: arenaBytes, extentBytes: limit < 64 << 20 ? 256 << 10 : 2 << 20, source: pages)
         else {
@@ -78,14 +88,21 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         shared.budget.pointee.forceReserve(fixedBytes)
         for number in 0..<count {
             let shard = plan.shard(
-                number, fixed: fixed.base, shared: shared, policy: policy, isExactLRU: isExactLRU,
-                entriesExpected: limit / count / Self.bytesPerEntryExpected)
+                number,
+                fixed: fixed.base,
+                shared: shared,
+                policy: policy,
+                isExactLRU: isExactLRU,
+                entriesExpected: limit / count / Self.bytesPerEntryExpected
+            )
             (lockedShards + number).initialize(to: Lock(shard))
         }
     }
 
     deinit {
-        for number in 0..<shardCount { lockedShards[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) } }
+        for number in 0..<shardCount {
+            lockedShards[number].withLock { $0.order.deallocate(BudgetedMemory(shared)) }
+        }
         lockedShards.deinitialize(count: shardCount)
         lockedShards.deallocate()
         shared.deallocate()
@@ -102,7 +119,9 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
             + MallocSize.charge(MemoryLayout<ByteBudget>.stride) + MallocSize.charge(MemoryLayout<Arena>.stride)
     }
 
-    static func powerOfTwo(atMost number: Int) -> Int { 1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount) }
+    static func powerOfTwo(atMost number: Int) -> Int {
+        1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount)
+    }
 
     @inline(__always)
     func shard(ofSlot slot: Int) -> UnsafeMutablePointer<Lock<Shard>>? {
@@ -111,7 +130,9 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     }
 
     @inline(__always)
-    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> { lockedShards + Slot(hash: id.hash).index &>> shardShift }
+    func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> {
+        lockedShards + Slot(hash: id.hash).index &>> shardShift
+    }
 
     /// Calls `body` with the key's shard, under its lock.
     @inline(__always)
@@ -121,9 +142,13 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
 
     /// Returns the metadata of a key's entry, even if the entry is a tombstone or has expired. Returns `nil` if the entry was cleared. This
     /// does not affect the eviction order.
-    package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? { withShard(of: id, key) { $0.storedEntry(id, $1)?.info } }
+    package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
+        withShard(of: id, key) { $0.storedEntry(id, $1)?.info }
+    }
 
     /// Returns the stamp that a new write of the key must exceed. This is normally the entry's stamp. The result is higher if one of the
     /// value's tags was removed. For a key without an entry, the result is the higher of the bucket's watermark and the cache's watermark.
-    package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp { withShard(of: id, key) { $0.latestKnownStamp(id, $1) } }
+    package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp {
+        withShard(of: id, key) { $0.latestKnownStamp(id, $1) }
+    }
 }

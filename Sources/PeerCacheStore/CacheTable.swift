@@ -26,7 +26,9 @@ struct CacheCounts: ~Copyable {
     var currentEvictions: Int { evictions.load(ordering: .relaxed) }
 
     @inline(__always)
-    func addEviction() { evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed) }
+    func addEviction() {
+        evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
+    }
 
     /// The bytes used by values, without tombstones. A cache's quota applies to this amount.
     var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
@@ -44,8 +46,11 @@ struct CacheCounts: ~Copyable {
 
     var usage: CacheUsage {
         CacheUsage(
-            entries: entries.load(ordering: .relaxed), tombstones: tombstones.load(ordering: .relaxed),
-            bytes: bytes.load(ordering: .relaxed), valueBytes: currentValueBytes)
+            entries: entries.load(ordering: .relaxed),
+            tombstones: tombstones.load(ordering: .relaxed),
+            bytes: bytes.load(ordering: .relaxed),
+            valueBytes: currentValueBytes
+        )
     }
 }
 
@@ -76,11 +81,15 @@ struct CacheTable: ~Copyable {
     init(shards: Int) {
         self.shards = shards
         pages = .allocate(capacity: Self.pageCount)
-        for number in 0..<Self.pageCount { (pages + number).initialize(to: Page(nil)) }
+        for number in 0..<Self.pageCount {
+            (pages + number).initialize(to: Page(nil))
+        }
     }
 
     deinit {
-        for number in 0..<Self.pageCount { pages[number].load(ordering: .relaxed)?.deallocate() }  // The states need no deinitialization.
+        for number in 0..<Self.pageCount {
+            pages[number].load(ordering: .relaxed)?.deallocate()
+        }  // The states need no deinitialization.
         pages.deinitialize(count: Self.pageCount)
         pages.deallocate()
     }
@@ -92,13 +101,19 @@ struct CacheTable: ~Copyable {
         let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
         let states = page.bindMemory(to: CacheState.self, capacity: Self.perPage)
         let counts = (page + Self.statesBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
-        for position in 0..<Self.perPage { (states + position).initialize(to: CacheState()) }
-        for position in 0..<shards * Self.perPage { (counts + position).initialize(to: CacheCounts()) }
+        for position in 0..<Self.perPage {
+            (states + position).initialize(to: CacheState())
+        }
+        for position in 0..<shards * Self.perPage {
+            (counts + position).initialize(to: CacheCounts())
+        }
         return page
     }
 
     /// Returns the bytes charged for a cache's name. The charge covers the string and its entries in `names` and `indices`.
-    static func nameCharge(_ name: String) -> Int { MallocSize.charge(name.utf8.count + 32) + 128 }
+    static func nameCharge(_ name: String) -> Int {
+        MallocSize.charge(name.utf8.count + 32) + 128
+    }
 
     @inline(__always)
     private func page(_ cache: UInt16) -> UnsafeMutableRawPointer? {
@@ -120,7 +135,9 @@ struct CacheTable: ~Copyable {
 
     func valueBytes(_ cache: UInt16) -> Int {
         var bytes = 0
-        for shard in 0..<shards { bytes &+= counts(cache, shard: shard)?.pointee.currentValueBytes ?? 0 }
+        for shard in 0..<shards {
+            bytes &+= counts(cache, shard: shard)?.pointee.currentValueBytes ?? 0
+        }
         return bytes
     }
 
@@ -137,18 +154,28 @@ struct CacheTable: ~Copyable {
         return usage
     }
 
-    enum Registration: Sendable { case index(UInt16), full, needs(bytes: Int) }
+    enum Registration: Sendable {
+        case index(UInt16)
+        case full
+        case needs(bytes: Int)
+    }
 
     /// Returns the index for a cache name. If the name is new, its memory is reserved from the budget before it is added.
     func register(_ name: String, _ budget: borrowing ByteBudget) -> Registration {
         self.registry.withLock { registry in
-            if let known = registry.indices[name] { return .index(known) }
+            if let known = registry.indices[name] {
+                return .index(known)
+            }
             let number = registry.names.count
             guard number < Self.cachesMax else { return .full }
             let needsPage = number % Self.perPage == 0
             let bytes = Self.nameCharge(name) + (needsPage ? pageCharge : 0)
-            guard budget.reserve(bytes) else { return .needs(bytes: bytes) }
-            if needsPage { pages[number / Self.perPage].store(makePage(), ordering: .releasing) }
+            guard budget.reserve(bytes) else {
+                return .needs(bytes: bytes)
+            }
+            if needsPage {
+                pages[number / Self.perPage].store(makePage(), ordering: .releasing)
+            }
             registry.names.append(name)
             registry.watermarkOrigins.append(0)
             registry.indices[name] = UInt16(number)
@@ -167,7 +194,9 @@ struct CacheTable: ~Copyable {
     }
 
     @inline(__always)
-    func isVersioned(_ cache: UInt16) -> Bool { state(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false }
+    func isVersioned(_ cache: UInt16) -> Bool {
+        state(cache)?.pointee.isVersioned.load(ordering: .relaxed) ?? false
+    }
 
     // MARK: Watermarks
 
@@ -196,7 +225,9 @@ struct CacheTable: ~Copyable {
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
     func watermark(_ cache: UInt16) -> Stamp {
         guard let cacheState = state(cache) else { return .zero }
-        if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 { return .zero }  // No real stamp has a clock of zero.
+        if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 {
+            return .zero
+        }  // No real stamp has a clock of zero.
         return self.registry.withLock { registry in
             guard Int(cache) < registry.watermarkOrigins.count else { return .zero }
             return Stamp(clock: cacheState.pointee.watermarkClock.load(ordering: .relaxed), origin: registry.watermarkOrigins[Int(cache)])
@@ -208,7 +239,9 @@ struct CacheTable: ~Copyable {
     func isCleared(_ cache: UInt16, clock: UInt64, origin: UInt32) -> Bool {
         guard let cacheState = state(cache) else { return false }
         let limit = cacheState.pointee.watermarkClock.load(ordering: .acquiring)
-        if clock > limit { return false }
+        if clock > limit {
+            return false
+        }
         return clock < limit || Stamp(clock: clock, origin: origin) <= watermark(cache)
     }
 }

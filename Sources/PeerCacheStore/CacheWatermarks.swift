@@ -12,21 +12,31 @@ struct CacheWatermarks: Sendable {
     subscript(cache: UInt16) -> Stamp? { Int(cache) < stamps.count ? stamps[Int(cache)] : nil }
 
     mutating func setIsolated(_ isIsolated: Bool, _ cache: UInt16) {
-        while stamps.count <= Int(cache) { stamps.append(nil) }
+        while stamps.count <= Int(cache) {
+            stamps.append(nil)
+        }
         stamps[Int(cache)] = isIsolated ? stamps[Int(cache)] ?? .zero : nil
     }
 
     mutating func raise(_ cache: UInt16, to stamp: Stamp) {
-        if let current = self[cache], stamp > current { stamps[Int(cache)] = stamp }
+        if let current = self[cache], stamp > current {
+            stamps[Int(cache)] = stamp
+        }
     }
 
     mutating func raiseAll(to stamp: (_ cache: UInt16) -> Stamp) {
-        for cache in stamps.indices where stamps[cache] != nil { raise(UInt16(cache), to: stamp(UInt16(cache))) }
+        for cache in stamps.indices where stamps[cache] != nil {
+            raise(UInt16(cache), to: stamp(UInt16(cache)))
+        }
     }
 
     /// Merges `other` into this value by keeping the higher watermark for each cache.
     mutating func formUnion(_ other: Self) {
-        if stamps.isEmpty { self = other } else { raiseAll { other[$0] ?? .zero } }
+        if stamps.isEmpty {
+            self = other
+        } else {
+            raiseAll { other[$0] ?? .zero }
+        }
     }
 
     var all: [(cache: CacheIndex, stamp: Stamp)] {
@@ -38,12 +48,15 @@ extension ByteStore {
     /// Sets whether a cache has its own eviction watermark. Call this before the cache stores anything. Strict caches must use the shared
     /// watermark, because a voter may receive writes before it has registered the cache. Only the shared watermark records those writes.
     package func setWatermarkIsolated(_ isIsolated: Bool, _ cache: CacheIndex) {
-        for number in 0..<shardCount { lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) } }
+        for number in 0..<shardCount {
+            lockedShards[number].withLock { $0.watermarks.setIsolated(isIsolated, cache.value) }
+        }
     }
 
     /// Returns a stamp for each cache that has its own watermark. No entry that the cache dropped from `slots` had a higher stamp.
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
-        var result = CacheWatermarks(), previous: Int?
+        var result = CacheWatermarks()
+        var previous: Int?
         for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {
             lockedShards[number].withLock { result.formUnion($0.watermarks) }
             previous = number

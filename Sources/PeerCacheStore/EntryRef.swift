@@ -24,7 +24,9 @@ struct EntryRef {
         private static let chain: UInt8 = 1 << 5
         private static let expiring: UInt8 = 1 << 7
 
-        init(bits: UInt8) { self.bits = bits }
+        init(bits: UInt8) {
+            self.bits = bits
+        }
 
         /// - Parameter policy: The ``PolicyState`` bits to preserve.
         init(isTombstone: Bool, isChain: Bool, expires: Bool, policy: UInt8) {
@@ -40,48 +42,61 @@ struct EntryRef {
     var hash: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address) }
     }
+
     var chunk: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 4) }
         nonmutating set { RelaxedAtomics.store32(address + 4, newValue) }
     }
+
     /// The combined length of the tags and the value.
     var contentBytes: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.contentBytesMax }
     }
+
     static let contentBytesMax: UInt32 = 1 << 27 - 1
+
     /// The number of tags, including padding. The count is encoded in the upper bits of the length field. These bits make a tagged value
     /// look too long for a lock-free read, so the reader falls back to taking the lock.
     var tagCount: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
     }
+
     /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value. The flag is the
     /// top bit of the length field, so lock-free readers take the lock for these entries too.
     var isAbsence: Bool {
         @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.absence != 0 }
     }
+
     /// The length field of an entry that records an absent value.
     static let absence: UInt32 = 1 << 31
+
     var expiry: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 12) }
     }
+
     var clock: UInt64 {
         @inline(__always) get { RelaxedAtomics.load(address + 16) }
     }
+
     var origin: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 24) }
     }
+
     /// The cache index, the state and the time of last use (see ``EraClock``), packed into one word.
     private var tail: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 28) }
         nonmutating set { RelaxedAtomics.store32(address + 28, newValue) }
     }
+
     var cache: UInt16 {
         @inline(__always) get { UInt16(truncatingIfNeeded: tail) }
     }
+
     var state: State {
         @inline(__always) get { State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
         nonmutating set { tail = tail & 0xFF00_FFFF | UInt32(newValue.bits) << 16 }
     }
+
     var era: UInt8 {
         @inline(__always) get { UInt8(truncatingIfNeeded: tail &>> 24) }
         nonmutating set { tail = tail & 0x00FF_FFFF | UInt32(newValue) << 24 }
@@ -91,14 +106,17 @@ struct EntryRef {
         @inline(__always) get { RelaxedAtomics.load32(address + 32) }
         nonmutating set { RelaxedAtomics.store32(address + 32, newValue) }
     }
+
     var older: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 36) }
         nonmutating set { RelaxedAtomics.store32(address + 36, newValue) }
     }
+
     var timerNext: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 40) }
         nonmutating set { RelaxedAtomics.store32(address + 40, newValue) }
     }
+
     var timerPrevious: UInt32 {
         @inline(__always) get { RelaxedAtomics.load32(address + 44) }
         nonmutating set { RelaxedAtomics.store32(address + 44, newValue) }
@@ -124,8 +142,12 @@ struct EntryRef {
     var info: EntryInfo {
         let tagCount = tagCount
         var info = EntryInfo(
-            stamp: stamp, expiry: state.expires ? Tick(expiry) : nil, valueBytes: Int(contentBytes) &- Int(tagCount) &* ValueTags.tagBytes,
-            isTombstone: state.isTombstone || isAbsence, isAbsence: isAbsence)
+            stamp: stamp,
+            expiry: state.expires ? Tick(expiry) : nil,
+            valueBytes: Int(contentBytes) &- Int(tagCount) &* ValueTags.tagBytes,
+            isTombstone: state.isTombstone || isAbsence,
+            isAbsence: isAbsence
+        )
         info.tagCount = tagCount
         return info
     }
@@ -141,7 +163,9 @@ struct EntryRef {
     }
 
     @inline(__always)
-    func isExpired(at now: Tick) -> Bool { state.expires && now.isAtOrAfter(Tick(expiry)) }
+    func isExpired(at now: Tick) -> Bool {
+        state.expires && now.isAtOrAfter(Tick(expiry))
+    }
 }
 
 /// Resolves entry handles to addresses in the arena, for the index, the timer wheel and the eviction policies.

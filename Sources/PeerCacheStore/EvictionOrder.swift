@@ -51,15 +51,21 @@ struct EvictionOrder: ~Copyable {
         eraStartTimes = table.bindMemory(to: UInt32.self, capacity: 256)
         removalCauses = RemovalCauseTable(reserveLine: table + Self.eraBytes)
         switch kind {
-        case .lru: if isExactLRU { hitFilter.setEachHit() }
-        case .tinyLFU: hitFilter.setUnsaturated()
+        case .lru:
+            if isExactLRU {
+                hitFilter.setEachHit()
+            }
+        case .tinyLFU:
+            hitFilter.setUnsaturated()
         }
     }
 
     /// Frees all memory. This must be called before the value is destroyed.
     mutating func deallocate(_ memory: BudgetedMemory) {
         removalCauses.removeAll(memory)
-        for position in 0..<setCount { sets[position].releaseMemory(memory) }
+        for position in 0..<setCount {
+            sets[position].releaseMemory(memory)
+        }
         sets.deinitialize(count: setCount)
         sets.deallocate()
     }
@@ -72,22 +78,30 @@ struct EvictionOrder: ~Copyable {
         removalCauses.reserveCapacity(entries: count)
         if clock.inserted(entries: count) {
             eraStartTimes[Int(clock.era)] = now.value
-            if kind == .lru, !isExactLRU { hitFilter.set(clock.era) }
+            if kind == .lru, !isExactLRU {
+                hitFilter.set(clock.era)
+            }
         }
         sets[position(handle, entries)].inserted(handle, explicit: explicit, era: clock.era, entries)
     }
 
     @inline(__always)
-    mutating func hit(_ handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].hit(handle, era: clock.era, entries) }
+    mutating func hit(_ handle: UInt32, _ entries: EntryMemory) {
+        sets[position(handle, entries)].hit(handle, era: clock.era, entries)
+    }
 
     mutating func replaced(_ handle: UInt32, costBefore: Int, explicit: Bool, _ entries: EntryMemory) {
         sets[position(handle, entries)].replaced(handle, costBefore: costBefore, explicit: explicit, era: clock.era, entries)
     }
 
     @inline(__always)
-    mutating func removed(_ handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].removed(handle, entries) }
+    mutating func removed(_ handle: UInt32, _ entries: EntryMemory) {
+        sets[position(handle, entries)].removed(handle, entries)
+    }
 
-    mutating func moved(to handle: UInt32, _ entries: EntryMemory) { sets[position(handle, entries)].moved(to: handle, entries) }
+    mutating func moved(to handle: UInt32, _ entries: EntryMemory) {
+        sets[position(handle, entries)].moved(to: handle, entries)
+    }
 
     // MARK: Victims
 
@@ -108,7 +122,9 @@ struct EvictionOrder: ~Copyable {
             let position = (first + step) % setCount
             guard !isProtected(set: position) else { continue }
             let victim = sets[position].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
-            if victim != 0 { return victim }
+            if victim != 0 {
+                return victim
+            }
         }
         return 0
     }
@@ -128,17 +144,25 @@ struct EvictionOrder: ~Copyable {
         }
         callsUntilRefresh = 64
         let usage = shareUsage()
-        var reloadableCost = 0, otherCost = 0
+        var reloadableCost = 0
+        var otherCost = 0
         for position in 0..<setCount where !isProtected(set: position, usage: usage) {
-            if isReloadable(set: position) { reloadableCost += sets[position].cost } else { otherCost += sets[position].cost }
+            if isReloadable(set: position) {
+                reloadableCost += sets[position].cost
+            } else {
+                otherCost += sets[position].cost
+            }
         }
         evictsReloadableFirst = reloadableCost > 0 && otherCost <= reloadableCost
         var oldest: UInt32? = nil
         for position in 0..<setCount where sets[position].oldest != 0 && (!evictsReloadableFirst || isReloadable(set: position)) {
             guard !isProtected(set: position, usage: usage) else { continue }
             let tick = eraStartTimes[Int(entries.era(sets[position].oldest))]
-            if let oldest, Tick(oldest).distance(to: Tick(tick)) >= 0 { continue }
-            (oldestPosition, oldest) = (position, tick)
+            if let oldest, Tick(oldest).distance(to: Tick(tick)) >= 0 {
+                continue
+            }
+            oldestPosition = position
+            oldest = tick
         }
         return oldest == nil ? nil : oldestPosition
     }
@@ -173,9 +197,13 @@ struct EvictionOrder: ~Copyable {
         shares[Int(cache)] = share
     }
 
-    func share(of cache: UInt16) -> ProtectedShare? { Int(cache) < shares.count ? shares[Int(cache)] : nil }
+    func share(of cache: UInt16) -> ProtectedShare? {
+        Int(cache) < shares.count ? shares[Int(cache)] : nil
+    }
 
-    private func shareOfSet(_ position: Int) -> ProtectedShare? { position == 0 ? nil : share(of: setCaches[position - 1]) }
+    private func shareOfSet(_ position: Int) -> ProtectedShare? {
+        position == 0 ? nil : share(of: setCaches[position - 1])
+    }
 
     private func shareUsage() -> ProtectedShare.Usage {
         var usage = ProtectedShare.Usage()
@@ -239,31 +267,43 @@ struct EvictionOrder: ~Copyable {
     /// Removes a cache's own set of lists. The cache's values move to the shared lists, where they count as the most recently used.
     mutating func removeSet(of cache: UInt16, _ memory: BudgetedMemory, _ entries: EntryMemory) {
         guard let owner = setCaches.firstIndex(of: cache) else { return }
-        let (position, last) = (owner + 1, setCount - 1)
+        let position = owner + 1
+        let last = setCount - 1
         move(from: position, to: sharedPosition(of: cache), entries) { _ in true }
         sets[position].releaseMemory(memory)
         (sets + position).deinitialize(count: 1)
-        if position < last { (sets + position).moveInitialize(from: sets + last, count: 1) }
+        if position < last {
+            (sets + position).moveInitialize(from: sets + last, count: 1)
+        }
         setCaches.swapAt(owner, setCaches.count - 1)
         setCaches.removeLast()
         callsUntilRefresh = 0
     }
 
-    func hasSet(of cache: UInt16) -> Bool { setCaches.contains(cache) }
+    func hasSet(of cache: UInt16) -> Bool {
+        setCaches.contains(cache)
+    }
 
     /// The bytes charged for each additional set of lists.
     static let setCharge = MallocSize.charge(MemoryLayout<EvictionPolicy>.stride)
 
     // MARK: Reloadable values
 
-    private func isReloadable(_ cache: UInt16) -> Bool { Int(cache) < reloadable.count && reloadable[Int(cache)] }
+    private func isReloadable(_ cache: UInt16) -> Bool {
+        Int(cache) < reloadable.count && reloadable[Int(cache)]
+    }
 
-    private func isReloadable(set position: Int) -> Bool { position == 0 ? !reloadable.isEmpty : isReloadable(setCaches[position - 1]) }
+    private func isReloadable(set position: Int) -> Bool {
+        position == 0 ? !reloadable.isEmpty : isReloadable(setCaches[position - 1])
+    }
 
     /// Marks a cache's values as reloadable. The first call adds a set of lists, so the caller must have reserved ``setCharge`` bytes.
     mutating func setReloadable(_ cache: UInt16, _ entries: EntryMemory) {
-        let source = sharedPosition(of: cache), isFirst = reloadable.isEmpty
-        while reloadable.count <= Int(cache) { reloadable.append(false) }
+        let source = sharedPosition(of: cache)
+        let isFirst = reloadable.isEmpty
+        while reloadable.count <= Int(cache) {
+            reloadable.append(false)
+        }
         reloadable[Int(cache)] = true
         callsUntilRefresh = 0
         if isFirst {
@@ -281,19 +321,25 @@ struct EvictionOrder: ~Copyable {
     var isResizeDue: Bool { removalCauses.isResizeDue || kind != .lru && isSketchResizeDue }
 
     private var isSketchResizeDue: Bool {
-        for position in 0..<setCount where sets[position].isResizeDue { return true }
+        for position in 0..<setCount where sets[position].isResizeDue {
+            return true
+        }
         return false
     }
 
     /// Calls ``resize(_:)``, unless the previous resize failed for lack of memory. In that case, the next sweep makes room and retries.
     mutating func resizeUnlessRefused(_ memory: BudgetedMemory) {
-        if !didResizeFail { resize(memory) }
+        if !didResizeFail {
+            resize(memory)
+        }
     }
 
     /// Discards the size estimates after the limit was lowered, so that the tables can shrink to fit the current entries.
     mutating func resetSizeEstimate() {
         removalCauses.resetSizeEstimate()
-        for position in 0..<setCount { sets[position].resetSizeEstimate() }
+        for position in 0..<setCount {
+            sets[position].resetSizeEstimate()
+        }
     }
 
     /// Resizes each table by one step. Returns `false` if memory was refused.
@@ -301,7 +347,9 @@ struct EvictionOrder: ~Copyable {
     mutating func resize(_ memory: BudgetedMemory) -> Bool {
         var isGranted = !removalCauses.isResizeDue || removalCauses.resize(memory)
         for position in 0..<setCount where sets[position].isResizeDue {
-            if !sets[position].resize(memory) { isGranted = false }
+            if !sets[position].resize(memory) {
+                isGranted = false
+            }
         }
         didResizeFail = !isGranted
         return isGranted
@@ -320,19 +368,46 @@ struct EvictionOrder: ~Copyable {
 }
 
 extension EntryMemory: PolicyEntries {
-    @inline(__always) package func hash(_ handle: UInt32) -> UInt32 { self[handle].hash }
-    @inline(__always) package func cost(_ handle: UInt32) -> Int { self[handle].charge(base) }
-    @inline(__always) package func newer(_ handle: UInt32) -> UInt32 { self[handle].newer }
-    @inline(__always) package func older(_ handle: UInt32) -> UInt32 { self[handle].older }
-    @inline(__always) package func setNewer(_ handle: UInt32, _ other: UInt32) { self[handle].newer = other }
-    @inline(__always) package func setOlder(_ handle: UInt32, _ other: UInt32) { self[handle].older = other }
-    @inline(__always) package func state(_ handle: UInt32) -> UInt8 { self[handle].state.bits }
+    @inline(__always) package func hash(_ handle: UInt32) -> UInt32 {
+        self[handle].hash
+    }
+
+    @inline(__always) package func cost(_ handle: UInt32) -> Int {
+        self[handle].charge(base)
+    }
+
+    @inline(__always) package func newer(_ handle: UInt32) -> UInt32 {
+        self[handle].newer
+    }
+
+    @inline(__always) package func older(_ handle: UInt32) -> UInt32 {
+        self[handle].older
+    }
+
+    @inline(__always) package func setNewer(_ handle: UInt32, _ other: UInt32) {
+        self[handle].newer = other
+    }
+
+    @inline(__always) package func setOlder(_ handle: UInt32, _ other: UInt32) {
+        self[handle].older = other
+    }
+
+    @inline(__always) package func state(_ handle: UInt32) -> UInt8 {
+        self[handle].state.bits
+    }
+
     @inline(__always) package func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
         let entry = self[handle]
         entry.state = EntryRef.State(bits: entry.state.bits & ~mask | bits & mask)
     }
-    @inline(__always) package func era(_ handle: UInt32) -> UInt8 { self[handle].era }
-    @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) { self[handle].era = era }
+
+    @inline(__always) package func era(_ handle: UInt32) -> UInt8 {
+        self[handle].era
+    }
+
+    @inline(__always) package func setEra(_ handle: UInt32, _ era: UInt8) {
+        self[handle].era = era
+    }
 }
 
 /// Allocates memory for sketches within the store's limit. A request for 16 KiB gets an arena page, and smaller requests use the heap.
@@ -359,7 +434,9 @@ struct BudgetedMemory: PolicyMemory {
     }
 
     func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) {
-        if bytes == Arena.pageBytes { return arena.pointee.free(UInt32((memory - arena.pointee.base) / Arena.pageBytes)) }
+        if bytes == Arena.pageBytes {
+            return arena.pointee.free(UInt32((memory - arena.pointee.base) / Arena.pageBytes))
+        }
         deallocate(memory, bytes: bytes)
     }
 
@@ -369,5 +446,7 @@ struct BudgetedMemory: PolicyMemory {
     }
 
     /// Adds the allocator's overhead to a size. The formula is linear, so the invariant check can apply it to the sum of all allocations.
-    static func heapCharge(_ bytes: Int) -> Int { bytes + bytes / LineTable.lineBytes }
+    static func heapCharge(_ bytes: Int) -> Int {
+        bytes + bytes / LineTable.lineBytes
+    }
 }

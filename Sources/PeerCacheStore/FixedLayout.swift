@@ -33,27 +33,50 @@ struct FixedLayout {
         fixed.assumingMemoryBound(to: Atomic<UInt32>.self)
     }
 
-    func seqLocks(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer { fixed + seqLockOffset }
+    func seqLocks(_ fixed: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer {
+        fixed + seqLockOffset
+    }
 
     /// Creates a shard. `fixed` must point to ``bytes`` zeroed bytes that outlive it.
     func shard(
-        _ number: Int, fixed: UnsafeMutableRawPointer, shared: StoreShared, policy: PolicyKind, isExactLRU: Bool, entriesExpected: Int
+        _ number: Int,
+        fixed: UnsafeMutableRawPointer,
+        shared: StoreShared,
+        policy: PolicyKind,
+        isExactLRU: Bool,
+        entriesExpected: Int
     ) -> Shard {
         let seqLock = SeqLock(seqLocks(fixed) + number * SeqLock.bytes)
         let table = fixed + tablesOffset + number * (Self.tableBytes + slotBytes)
-        let (slots, ranges) = (Slot.count / shards, roots / shards)
+        let slots = Slot.count / shards
+        let ranges = roots / shards
         let entries = EntryMemory(base: shared.arena.pointee.base)
         return Shard(
-            number: number, shared: shared, seqLock: seqLock, entries: entries,
+            number: number,
+            shared: shared,
+            seqLock: seqLock,
+            entries: entries,
             index: ShardIndex(
-                entries: entries, roots: roots(fixed) + number * ranges, firstRoot: number * ranges, rootCount: ranges, rootShift: rootShift
+                entries: entries,
+                roots: roots(fixed) + number * ranges,
+                firstRoot: number * ranges,
+                rootCount: ranges,
+                rootShift: rootShift
             ),
             slab: Slab(arena: shared.arena, budget: shared.budget, table: table),
             order: EvictionOrder(
-                policy, isExactLRU: isExactLRU, entriesExpected: entriesExpected, hitFilter: seqLock.hitFilter,
-                table: table + Slab.tableBytes),
+                policy,
+                isExactLRU: isExactLRU,
+                entriesExpected: entriesExpected,
+                hitFilter: seqLock.hitFilter,
+                table: table + Slab.tableBytes
+            ),
             wheel: TimerWheel(table: table + Slab.tableBytes + EvictionOrder.tableBytes, now: Tick(0)),
             slots: SlotTable(
-                slots: number * slots..<(number + 1) * slots, watermarksPerSlot: watermarksPerSlot, table: table + Self.tableBytes))
+                slots: number * slots..<(number + 1) * slots,
+                watermarksPerSlot: watermarksPerSlot,
+                table: table + Self.tableBytes
+            )
+        )
     }
 }

@@ -14,20 +14,27 @@ struct IndexLine {
         @inline(__always) get { RelaxedAtomics.load32(address + 12) }
         nonmutating set { RelaxedAtomics.store32(address + 12, newValue) }
     }
+
     var occupied: UInt32 {
         @inline(__always) get { tail & 0xFFFF }
         nonmutating set { tail = tail & 0xFFFF_0000 | newValue }
     }
+
     var overflow: UInt32 {
         @inline(__always) get { tail &>> 16 }
         nonmutating set { tail = tail & 0xFFFF | newValue &<< 16 }
     }
+
     var count: Int { occupied.nonzeroBitCount }
 
     @inline(__always)
-    func handle(_ position: Int) -> UInt32 { RelaxedAtomics.load32(address + 16 + position &* 4) }
+    func handle(_ position: Int) -> UInt32 {
+        RelaxedAtomics.load32(address + 16 + position &* 4)
+    }
 
-    func setHandle(_ position: Int, _ handle: UInt32) { RelaxedAtomics.store32(address + 16 + position &* 4, handle) }
+    func setHandle(_ position: Int, _ handle: UInt32) {
+        RelaxedAtomics.store32(address + 16 + position &* 4, handle)
+    }
 
     /// Finds the zero bytes of `word`. In the result, the top bit of a byte is set if, and only if, that byte is zero in `word`.
     @inline(__always)
@@ -38,7 +45,9 @@ struct IndexLine {
 
     /// Packs the top bits of the eight bytes into one byte.
     @inline(__always)
-    private static func packTopBits(_ tops: UInt64) -> UInt32 { UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56) }
+    private static func packTopBits(_ tops: UInt64) -> UInt32 {
+        UInt32(truncatingIfNeeded: ((tops &>> 7) &* 0x0102_0408_1020_4080) &>> 56)
+    }
 
     /// Returns a bit mask of the positions whose entries have this tag. Also returns the line's overflow count.
     @inline(__always)
@@ -80,26 +89,43 @@ struct IndexWord: Equatable {
     static let depthMax = 10
 
     @inline(__always)
-    init(bits: UInt32) { self.bits = bits }
+    init(bits: UInt32) {
+        self.bits = bits
+    }
 
     /// - Parameter item: The slab item's identifier, `arenaOffset / 8`.
-    init(item: UInt32, lines: Int) { bits = (item >> 4) << 3 | UInt32(lines / 2 - 1) }
-    init(item: UInt32, depth: Int) { bits = 1 << 31 | (item >> 4) << 3 | UInt32(depth - Self.depthMin) }
+    init(item: UInt32, lines: Int) {
+        bits = (item >> 4) << 3 | UInt32(lines / 2 - 1)
+    }
+
+    init(item: UInt32, depth: Int) {
+        bits = 1 << 31 | (item >> 4) << 3 | UInt32(depth - Self.depthMin)
+    }
 
     @inline(__always)
     var isEmpty: Bool { bits == 0 }
+
     @inline(__always)
     var isDirectory: Bool { bits &>> 31 != 0 }
+
     /// The slab item's identifier, `arenaOffset / 8`.
     var item: UInt32 { (bits & 0x7FFF_FFF8) &<< 1 }
+
     @inline(__always)
     var offset: Int { Int(bits & 0x7FFF_FFF8) &<< 4 }
+
     @inline(__always)
     var lines: Int { Int(bits & 7) &* 2 &+ 2 }
+
     @inline(__always)
     var depth: Int { Int(bits & 7) &+ Self.depthMin }
 
-    static func linesClass(_ lines: Int) -> UInt8 { SizeClass.indexFirst + UInt8(lines / 2 - 1) }
+    static func linesClass(_ lines: Int) -> UInt8 {
+        SizeClass.indexFirst + UInt8(lines / 2 - 1)
+    }
+
     /// Returns a directory's size class. Sizes range from 128 bytes for 2^5 words to 4,096 bytes for 2^10 words.
-    static func directoryClass(_ depth: Int) -> UInt8 { SizeClass.indexFirst + [0, 1, 3, 7, 8, 9][depth - depthMin] }
+    static func directoryClass(_ depth: Int) -> UInt8 {
+        SizeClass.indexFirst + [0, 1, 3, 7, 8, 9][depth - depthMin]
+    }
 }

@@ -13,21 +13,34 @@ extension ByteStore {
         var usage: [UInt16: CacheUsage] = [:]
         for number in 0..<shardCount {
             let recount = lockedShards[number].withLock { $0.recount() }
-            if let problem = recount.problem { return "shard \(number): \(problem)" }
+            if let problem = recount.problem {
+                return "shard \(number): \(problem)"
+            }
             usedPages += recount.pages
             tombstoneBytes += recount.tombstoneBytes
             orderBytes += recount.orderBytes
-            for (cache, more) in recount.usage { usage[cache, default: CacheUsage()].add(more) }
+            for (cache, more) in recount.usage {
+                usage[cache, default: CacheUsage()].add(more)
+            }
         }
-        if usedPages + pages.free != pages.counted { return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in total" }
+        if usedPages + pages.free != pages.counted {
+            return "\(usedPages) pages in shards, \(pages.free) free, \(pages.counted) in total"
+        }
         let counted = shared.budget.pointee.usedBytes
         let tagBytes = tagLog.charge
         let recounted = fixedBytes + shared.caches.pointee.charge + pages.counted * Arena.pageCharge + orderBytes + tagBytes
-        if counted != recounted { return "counted \(counted) bytes, recounted \(recounted)" }
-        if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes { return "tombstone bytes do not match" }
+        if counted != recounted {
+            return "counted \(counted) bytes, recounted \(recounted)"
+        }
+        if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes {
+            return "tombstone bytes do not match"
+        }
         for cache in 0..<UInt16(shared.caches.pointee.count) {
-            let (counted, recounted) = (self.usage(of: CacheIndex(cache)), usage[cache] ?? CacheUsage())
-            if counted != recounted { return "cache \(cache): counted \(counted), recounted \(recounted)" }
+            let counted = self.usage(of: CacheIndex(cache))
+            let recounted = usage[cache] ?? CacheUsage()
+            if counted != recounted {
+                return "cache \(cache): counted \(counted), recounted \(recounted)"
+            }
         }
         return nil
     }
@@ -50,19 +63,31 @@ extension Shard {
     func recount() -> Recount {
         var recount = Recount(pages: slab.pageCount + order.pages, orderBytes: order.heapCharge)
         countIndex(&recount)
-        if recount.problem == nil { recount.problem = problem(recount) }
+        if recount.problem == nil {
+            recount.problem = problem(recount)
+        }
         return recount
     }
 
     private func problem(_ recount: Recount) -> String? {
-        if recount.entries != counts.entries { return "\(counts.entries) entries counted, \(recount.entries) found" }
-        if recount.tombstones != counts.tombstones { return "\(counts.tombstones) tombstones counted, \(recount.tombstones) found" }
-        if let problem = checkOrder(values: recount.entries - recount.tombstones) { return problem }
+        if recount.entries != counts.entries {
+            return "\(counts.entries) entries counted, \(recount.entries) found"
+        }
+        if recount.tombstones != counts.tombstones {
+            return "\(counts.tombstones) tombstones counted, \(recount.tombstones) found"
+        }
+        if let problem = checkOrder(values: recount.entries - recount.tombstones) {
+            return problem
+        }
         if let problem = checkList(tombstones.front, tombstones.back, queue: 0, tombstones: true, count: recount.tombstones) {
             return problem
         }
-        if wheel.count != recount.expiring { return "\(wheel.count) entries in the wheel, \(recount.expiring) with an expiry" }
-        if let problem = wheel.check(entries) { return problem }
+        if wheel.count != recount.expiring {
+            return "\(wheel.count) entries in the wheel, \(recount.expiring) with an expiry"
+        }
+        if let problem = wheel.check(entries) {
+            return problem
+        }
         return slab.check(items: recount.items)
     }
 
@@ -82,7 +107,8 @@ extension Shard {
 
     private func count(_ handle: UInt32, _ recount: inout Recount) {
         let entry = entries[handle]
-        let (state, layout) = (entry.state, layout(entry))
+        let state = entry.state
+        let layout = layout(entry)
         recount.entries += 1
         recount.expiring += state.expires ? 1 : 0
         recount.usage[entry.cache, default: CacheUsage()].bytes += charge(entry)
@@ -100,36 +126,59 @@ extension Shard {
             recount.items[Int(SizeClass.chunk(SizeClass.chunkMax))] += layout.pieces - 1
             recount.items[Int(layout.lastClass)] += 1
         }
-        if layout.isChain != state.isChain { recount.problem = "entry \(handle) has the wrong layout" }
-        if find(entry.id, key(entry)) != handle { recount.problem = "entry \(handle) is not found by its key" }
-        if !slots.isStored(entry.slot) { recount.problem = "entry \(handle) is in a slot that is not stored" }
+        if layout.isChain != state.isChain {
+            recount.problem = "entry \(handle) has the wrong layout"
+        }
+        if find(entry.id, key(entry)) != handle {
+            recount.problem = "entry \(handle) is not found by its key"
+        }
+        if !slots.isStored(entry.slot) {
+            recount.problem = "entry \(handle) is in a slot that is not stored"
+        }
     }
 
     private func checkOrder(values: Int) -> String? {
         var count = 0
         for list in order.lists {
-            if let problem = checkList(list.front, list.back, queue: list.queue, tombstones: false, count: list.count) { return problem }
+            if let problem = checkList(list.front, list.back, queue: list.queue, tombstones: false, count: list.count) {
+                return problem
+            }
             count += list.count
-            var (cost, handle) = (0, list.front)
-            while handle != 0 { (cost, handle) = (cost + charge(entries[handle]), entries[handle].older) }
-            if cost != list.cost { return "list cost is \(cost), but \(list.cost) is recorded" }
+            var cost = 0
+            var handle = list.front
+            while handle != 0 {
+                cost = cost + charge(entries[handle])
+                handle = entries[handle].older
+            }
+            if cost != list.cost {
+                return "list cost is \(cost), but \(list.cost) is recorded"
+            }
         }
         return count == values ? nil : "\(count) values are in lists, \(values) found"
     }
 
     private func checkList(_ front: UInt32, _ back: UInt32, queue: UInt8, tombstones: Bool, count: Int) -> String? {
-        var (seen, before, handle) = (0, UInt32(0), front)
+        var seen = 0
+        var before = UInt32(0)
+        var handle = front
         while handle != 0 {
             let entry = entries[handle]
-            if entry.newer != before { return "list of \(tombstones ? "tombstones" : "values") is not linked both ways at \(handle)" }
+            if entry.newer != before {
+                return "list of \(tombstones ? "tombstones" : "values") is not linked both ways at \(handle)"
+            }
             if entry.state.isTombstone != tombstones || entry.state.bits & PolicyState.queueMask != queue {
                 return "entry \(handle) is in the wrong list"
             }
             seen += 1
-            if seen > count { break }
-            (before, handle) = (handle, entry.older)
+            if seen > count {
+                break
+            }
+            before = handle
+            handle = entry.older
         }
-        if back != before { return "the back of a list is not its last entry" }
+        if back != before {
+            return "the back of a list is not its last entry"
+        }
         return seen == count ? nil : "a list has \(seen) entries instead of \(count)"
     }
 }
@@ -137,29 +186,41 @@ extension Shard {
 extension Slab {
     /// Checks the slab's counters and page lists. For each size class, `items` counts the items that the entries and the index use.
     func check(items: [Int]) -> String? {
-        var (pages, bytes) = (0, 0)
+        var pages = 0
+        var bytes = 0
         for number in 0..<SizeClass.count {
             let state = state(UInt8(number))
-            var (used, free) = (0, 0)
+            var used = 0
+            var free = 0
             for (head, isFull) in [(state.partial, false), (state.full, true)] {
-                var (page, back) = (head, UInt32(0))
+                var page = head
+                var back = UInt32(0)
                 while page != 0 {
                     let record = record(page).pointee
                     if record.previous != back || Int(record.sizeClass) != number || record.isClosed {
                         return "page \(page) is in the wrong list"
                     }
-                    if (record.used == state.perPage) != isFull || record.used == 0 { return "page \(page) has \(record.used) items" }
+                    if (record.used == state.perPage) != isFull || record.used == 0 {
+                        return "page \(page) has \(record.used) items"
+                    }
                     pages += 1
                     used += Int(record.used)
                     free += Int(state.perPage) - Int(record.used)
-                    (back, page) = (page, record.next)
+                    back = page
+                    page = record.next
                 }
             }
-            if used != items[number] { return "class \(number): \(used) items allocated, \(items[number]) reachable" }
-            if free != Int(state.freeCount) { return "class \(number): \(state.freeCount) free items counted, \(free) found" }
+            if used != items[number] {
+                return "class \(number): \(used) items allocated, \(items[number]) reachable"
+            }
+            if free != Int(state.freeCount) {
+                return "class \(number): \(state.freeCount) free items counted, \(free) found"
+            }
             bytes += free * Int(state.itemBytes)
         }
-        if bytes != freeBytes { return "\(freeBytes) free bytes counted, \(bytes) found" }
+        if bytes != freeBytes {
+            return "\(freeBytes) free bytes counted, \(bytes) found"
+        }
         return pages == pageCount ? nil : "\(pageCount) pages counted, \(pages) found"
     }
 }

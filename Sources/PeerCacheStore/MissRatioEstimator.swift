@@ -26,11 +26,14 @@ struct MissRatioEstimator: ~Copyable {
     /// According to the SHARDS paper, a sample of this many keys keeps the error within 1 %. The sample also fits into the CPU cache.
     private static let keysMax = 8191
     /// The models' sketches take `sketchBytes`, plus `sketchBytesPerKey` for each sampled key.
-    private static let sketchBytes = 2048, sketchBytesPerKey = 24
+    private static let sketchBytes = 2048
+    private static let sketchBytesPerKey = 24
     private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
 
     /// Returns the number of keys to sample, so that the sample takes at most 0.5 % of the store's limit.
-    private static func keys(limit: Int) -> Int { min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1)) }
+    private static func keys(limit: Int) -> Int {
+        min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1))
+    }
 
     private let threshold: Atomic<UInt32>
     private let models: Lock<SampledKeys>
@@ -39,15 +42,22 @@ struct MissRatioEstimator: ~Copyable {
         threshold = Atomic(.max / Self.initialSamplingInterval)
         models = Lock(
             SampledKeys(
-                countMax: Self.keys(limit: limit), policy: policy,
-                capacities: ModelCapacities(half: limit / 2, same: limit, double: 2 * limit)))
+                countMax: Self.keys(limit: limit),
+                policy: policy,
+                capacities: ModelCapacities(half: limit / 2, same: limit, double: 2 * limit)
+            )
+        )
     }
 
-    static func charge(limit: Int) -> Int { MallocSize.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes) }
+    static func charge(limit: Int) -> Int {
+        MallocSize.charge((keys(limit: limit) + 1) * keyBytes + sketchBytes)
+    }
 
     /// Returns whether a key is sampled. This uses the lower half of the hash, because the index and the shards use the upper half.
     @inline(__always)
-    func isSampled(_ hash: UInt64) -> Bool { UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed) }
+    func isSampled(_ hash: UInt64) -> Bool {
+        UInt32(truncatingIfNeeded: hash) < threshold.load(ordering: .relaxed)
+    }
 
     /// Records a read of a sampled key. The read is skipped if another thread is using the models, because reads must not block.
     @inline(never)
@@ -71,7 +81,9 @@ struct MissRatioEstimator: ~Copyable {
     }
 
     @inline(never)
-    func removed(_ hash: UInt64) { _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) } }
+    func removed(_ hash: UInt64) {
+        _ = models.withLockIfAvailable { $0.remove(UInt32(truncatingIfNeeded: hash)) }
+    }
 
     /// Returns the current estimate, and sets the capacities that the models use from now on.
     func estimate(_ room: ModelCapacities) -> MissRatioEstimate {
@@ -89,7 +101,9 @@ struct MissRatioEstimator: ~Copyable {
 
 /// The bytes that would be available for entries if the memory limit were halved, unchanged or doubled.
 struct ModelCapacities: Sendable {
-    var half: Int, same: Int, double: Int
+    var half: Int
+    var same: Int
+    var double: Int
 
     subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
 }
@@ -119,7 +133,8 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     init(countMax: Int, policy: PolicyKind, capacities: ModelCapacities) {
         self.countMax = countMax
         self.capacities = capacities
-        let count = countMax + 1, chainCount = ByteStore.powerOfTwo(atMost: count)
+        let count = countMax + 1
+        let chainCount = ByteStore.powerOfTwo(atMost: count)
         keys = .allocate(capacity: count)
         links = .allocate(capacity: 3 * count)
         links.initialize(repeating: SampledLink(), count: 3 * count)
@@ -127,11 +142,15 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         chains.initialize(repeating: 0, count: chainCount)
         chainMask = chainCount - 1
         policies = .allocate(capacity: 3)
-        for model in 0..<3 { (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true)) }
+        for model in 0..<3 {
+            (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true))
+        }
     }
 
     deinit {
-        for model in 0..<3 { policies[model].releaseMemory(SampleMemory()) }
+        for model in 0..<3 {
+            policies[model].releaseMemory(SampleMemory())
+        }
         policies.deinitialize(count: 3)
         policies.deallocate()
         keys.deallocate()
@@ -143,10 +162,14 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     var isSparse: Bool { 8 * count < countMax }
 
     @inline(__always)
-    private func entries(_ model: Int) -> SampledEntries { SampledEntries(keys: keys, links: links + model * (countMax + 1)) }
+    private func entries(_ model: Int) -> SampledEntries {
+        SampledEntries(keys: keys, links: links + model * (countMax + 1))
+    }
 
     @inline(__always)
-    private func isResident(_ handle: UInt32, in model: Int) -> Bool { entries(model).queue(handle) != 0 }
+    private func isResident(_ handle: UInt32, in model: Int) -> Bool {
+        entries(model).queue(handle) != 0
+    }
 
     // MARK: Events
 
@@ -155,16 +178,36 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         let handle = find(hash)
         guard handle != 0 else { return }
         let key = keys[Int(handle)]
-        if key.expires, now.isAtOrAfter(Tick(key.expiry)) { return drop(handle) }
+        if key.expires, now.isAtOrAfter(Tick(key.expiry)) {
+            return drop(handle)
+        }
         let weight = Double(UInt32.max) / Double(max(1, samplingThreshold))
-        let (half, same, double) = (isResident(handle, in: 0), isResident(handle, in: 1), isResident(handle, in: 2))
+        let half = isResident(handle, in: 0)
+        let same = isResident(handle, in: 1)
+        let double = isResident(handle, in: 2)
         // The estimates can also decrease, because a smaller model may contain a key that a larger model has evicted.
-        if same != half { estimate.lostByHalf += same ? weight : -weight }
-        if double != same { estimate.gainedByDouble += double ? weight : -weight }
+        if same != half {
+            estimate.lostByHalf += same ? weight : -weight
+        }
+        if double != same {
+            estimate.gainedByDouble += double ? weight : -weight
+        }
         // Simulate a load in each model that misses the key.
-        if half { policies[0].hit(handle, era: 0, entries(0)) } else { insert(handle, into: 0, samplingThreshold, explicit: false) }
-        if same { policies[1].hit(handle, era: 0, entries(1)) } else { insert(handle, into: 1, samplingThreshold, explicit: false) }
-        if double { policies[2].hit(handle, era: 0, entries(2)) } else { insert(handle, into: 2, samplingThreshold, explicit: false) }
+        if half {
+            policies[0].hit(handle, era: 0, entries(0))
+        } else {
+            insert(handle, into: 0, samplingThreshold, explicit: false)
+        }
+        if same {
+            policies[1].hit(handle, era: 0, entries(1))
+        } else {
+            insert(handle, into: 1, samplingThreshold, explicit: false)
+        }
+        if double {
+            policies[2].hit(handle, era: 0, entries(2))
+        } else {
+            insert(handle, into: 2, samplingThreshold, explicit: false)
+        }
     }
 
     mutating func recordWrite(_ hash: UInt32, _ samplingThreshold: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
@@ -188,7 +231,9 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     mutating func remove(_ hash: UInt32) {
         let handle = find(hash)
-        if handle != 0 { drop(handle) }
+        if handle != 0 {
+            drop(handle)
+        }
     }
 
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
@@ -202,20 +247,29 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     /// Inserts a key into a model. An entry that is larger than the whole model is inserted too, because it would fit in the real store.
     private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
-        let entries = entries(model), cost = entries.cost(handle)
+        let entries = entries(model)
+        let cost = entries.cost(handle)
         let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))
         while policies[model].cost + cost > costMax {
             let victim = policies[model].victim(incoming: cost, era: 0, entries)
-            if victim == 0 { break }
+            if victim == 0 {
+                break
+            }
             policies[model].removed(victim, entries)
-            if !(0..<3).contains(where: { isResident(victim, in: $0) }) { removeSample(victim) }
+            if !(0..<3).contains(where: { isResident(victim, in: $0) }) {
+                removeSample(victim)
+            }
         }
         policies[model].inserted(handle, explicit: explicit, era: 0, entries)
-        if policies[model].isResizeDue { policies[model].resize(SampleMemory()) }
+        if policies[model].isResizeDue {
+            policies[model].resize(SampleMemory())
+        }
     }
 
     private mutating func drop(_ handle: UInt32) {
-        for model in 0..<3 { policies[model].removed(handle, entries(model)) }
+        for model in 0..<3 {
+            policies[model].removed(handle, entries(model))
+        }
         removeSample(handle)
     }
 
@@ -223,7 +277,9 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     private func find(_ hash: UInt32) -> UInt32 {
         var position = Int(chains[Int(hash) & chainMask])
-        while position != 0, keys[position].hash != hash { position = Int(keys[position].next) }
+        while position != 0, keys[position].hash != hash {
+            position = Int(keys[position].next)
+        }
         return UInt32(position)
     }
 
@@ -246,12 +302,16 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 
     /// Frees a key that is no longer in any model.
     private mutating func removeSample(_ handle: UInt32) {
-        let position = Int(handle), chain = Int(keys[position].hash) & chainMask, next = keys[position].next
+        let position = Int(handle)
+        let chain = Int(keys[position].hash) & chainMask
+        let next = keys[position].next
         if chains[chain] == UInt16(position) {
             chains[chain] = next
         } else {
             var other = Int(chains[chain])
-            while other != 0, keys[other].next != UInt16(position) { other = Int(keys[other].next) }
+            while other != 0, keys[other].next != UInt16(position) {
+                other = Int(keys[other].next)
+            }
             keys[other].next = next
         }
         keys[position].next = UInt16(free)
@@ -263,7 +323,8 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
 /// The data of a sampled key that all three models share.
 struct SampledKey {
     var hash: UInt32
-    var cost: UInt32 = 0, expiry: UInt32 = 0
+    var cost: UInt32 = 0
+    var expiry: UInt32 = 0
     /// The next key in the collision chain or the free list.
     var next: UInt16
     var expires = false
@@ -271,7 +332,8 @@ struct SampledKey {
 
 /// A key's links and state in the eviction lists of one model.
 struct SampledLink {
-    var newer: UInt16 = 0, older: UInt16 = 0
+    var newer: UInt16 = 0
+    var older: UInt16 = 0
     var state: UInt8 = 0
 }
 
@@ -280,21 +342,51 @@ struct SampledEntries: PolicyEntries {
     let keys: UnsafeMutablePointer<SampledKey>
     let links: UnsafeMutablePointer<SampledLink>
 
-    func hash(_ handle: UInt32) -> UInt32 { keys[Int(handle)].hash }
-    func cost(_ handle: UInt32) -> Int { Int(keys[Int(handle)].cost) }
-    func newer(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].newer) }
-    func older(_ handle: UInt32) -> UInt32 { UInt32(links[Int(handle)].older) }
-    func setNewer(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].newer = UInt16(truncatingIfNeeded: other) }
-    func setOlder(_ handle: UInt32, _ other: UInt32) { links[Int(handle)].older = UInt16(truncatingIfNeeded: other) }
-    func state(_ handle: UInt32) -> UInt8 { links[Int(handle)].state }
+    func hash(_ handle: UInt32) -> UInt32 {
+        keys[Int(handle)].hash
+    }
+
+    func cost(_ handle: UInt32) -> Int {
+        Int(keys[Int(handle)].cost)
+    }
+
+    func newer(_ handle: UInt32) -> UInt32 {
+        UInt32(links[Int(handle)].newer)
+    }
+
+    func older(_ handle: UInt32) -> UInt32 {
+        UInt32(links[Int(handle)].older)
+    }
+
+    func setNewer(_ handle: UInt32, _ other: UInt32) {
+        links[Int(handle)].newer = UInt16(truncatingIfNeeded: other)
+    }
+
+    func setOlder(_ handle: UInt32, _ other: UInt32) {
+        links[Int(handle)].older = UInt16(truncatingIfNeeded: other)
+    }
+
+    func state(_ handle: UInt32) -> UInt8 {
+        links[Int(handle)].state
+    }
+
     func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
         links[Int(handle)].state = links[Int(handle)].state & ~mask | bits & mask
     }
-    func era(_ handle: UInt32) -> UInt8 { 0 }
+
+    func era(_ handle: UInt32) -> UInt8 {
+        0
+    }
+
     func setEra(_ handle: UInt32, _ era: UInt8) {}
 }
 
 private struct SampleMemory: PolicyMemory {
-    func allocate(bytes: Int) -> UnsafeMutableRawPointer? { .allocate(byteCount: bytes, alignment: LineTable.lineBytes) }
-    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) { memory.deallocate() }
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
+        .allocate(byteCount: bytes, alignment: LineTable.lineBytes)
+    }
+
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        memory.deallocate()
+    }
 }

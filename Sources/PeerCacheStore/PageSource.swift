@@ -38,7 +38,9 @@ package final class PageSource: Sendable {
     /// The number of requests so far. Tests use it to choose a request that should fail.
     package var requestCount: Int { requests.load(ordering: .relaxed) }
 
-    private func shouldFail() -> Bool { requests.wrappingAdd(1, ordering: .relaxed).oldValue == failingRequest }
+    private func shouldFail() -> Bool {
+        requests.wrappingAdd(1, ordering: .relaxed).oldValue == failingRequest
+    }
 
     /// Reserves address space, aligned to 2 MiB, without committing memory.
     func reserve(_ bytes: Int) -> Reservation? {
@@ -50,19 +52,25 @@ package final class PageSource: Sendable {
         return Reservation(base: raw + Int(aligned - UInt(bitPattern: raw)), raw: raw, rawBytes: rawBytes)
     }
 
-    func release(_ reservation: Reservation) { munmap(reservation.raw, reservation.rawBytes) }
+    func release(_ reservation: Reservation) {
+        munmap(reservation.raw, reservation.rawBytes)
+    }
 
     /// Makes a range writable and zero-filled. Returns `false` if the system is out of memory.
     func commit(_ start: UnsafeMutableRawPointer, _ bytes: Int, huge: Bool = false) -> Bool {
         guard !shouldFail(), isPageStart(start), mprotect(start, bytes, PROT_READ | PROT_WRITE) == 0 else { return false }
         #if os(Linux)
-        if huge { madvise(start, bytes, MADV_HUGEPAGE) }
+        if huge {
+            madvise(start, bytes, MADV_HUGEPAGE)
+        }
         #endif
         return true
     }
 
     /// Returns whether a decommitted range may be reused. No system call is needed, because the pages are faulted in on first access.
-    func recommit() -> Bool { !shouldFail() }
+    func recommit() -> Bool {
+        !shouldFail()
+    }
 
     /// Disables huge pages for a 2 MiB extent. Otherwise, the system could allocate memory again for pages that were decommitted.
     func forbidHugePages(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
@@ -83,7 +91,9 @@ package final class PageSource: Sendable {
     }
 
     /// Returns whether an address is page-aligned, which the system calls require.
-    private func isPageStart(_ address: UnsafeMutableRawPointer) -> Bool { UInt(bitPattern: address) & UInt(pageBytes - 1) == 0 }
+    private func isPageStart(_ address: UnsafeMutableRawPointer) -> Bool {
+        UInt(bitPattern: address) & UInt(pageBytes - 1) == 0
+    }
 
     #if canImport(Darwin)
     private static let anonymous = MAP_ANON

@@ -6,7 +6,9 @@ internal import PeerCacheCore
 /// Nothing is set aside, so other caches can use what a group does not need. The shares add up to less than half of the limit, so a full
 /// store still has values to evict. Each kind of state has its own share, so that a flood of one kind cannot evict another.
 package enum ProtectedShare: Int, Sendable {
-    case rateLimits, claims, singletons
+    case rateLimits
+    case claims
+    case singletons
 
     /// The bytes that each group uses in one shard.
     struct Usage {
@@ -20,9 +22,12 @@ package enum ProtectedShare: Int, Sendable {
 
     func bytes(of limit: Int) -> Int {
         switch self {
-        case .rateLimits: limit / 4
-        case .claims: limit / 8
-        case .singletons: limit / 64
+        case .rateLimits:
+            limit / 4
+        case .claims:
+            limit / 8
+        case .singletons:
+            limit / 64
         }
     }
 }

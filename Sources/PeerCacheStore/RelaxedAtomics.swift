@@ -53,7 +53,8 @@ struct WordWriter {
     @inline(__always)
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
         guard let start = bytes.baseAddress else { return }
-        var (from, left) = (start, bytes.count)
+        var from = start
+        var left = bytes.count
         let shift = UInt64(truncatingIfNeeded: filled &* 8)
         while left >= 8 {
             let next = UInt64(littleEndian: from.loadUnaligned(as: UInt64.self))
@@ -68,13 +69,17 @@ struct WordWriter {
         var bits: UInt64 = 0
         if left & 4 != 0 {
             rest = UInt64(UInt32(littleEndian: from.loadUnaligned(as: UInt32.self)))
-            (from, bits) = (from + 4, 32)
+            from = from + 4
+            bits = 32
         }
         if left & 2 != 0 {
             rest |= UInt64(UInt16(littleEndian: from.loadUnaligned(as: UInt16.self))) &<< bits
-            (from, bits) = (from + 2, bits &+ 16)
+            from = from + 2
+            bits = bits &+ 16
         }
-        if left & 1 != 0 { rest |= UInt64(from.load(as: UInt8.self)) &<< bits }
+        if left & 1 != 0 {
+            rest |= UInt64(from.load(as: UInt8.self)) &<< bits
+        }
         word |= rest &<< shift
         filled &+= left
         if filled >= 8 {
@@ -86,5 +91,9 @@ struct WordWriter {
     }
 
     @inline(__always)
-    mutating func finish() { if filled > 0 { RelaxedAtomics.store(target, word.littleEndian) } }
+    mutating func finish() {
+        if filled > 0 {
+            RelaxedAtomics.store(target, word.littleEndian)
+        }
+    }
 }

@@ -21,13 +21,20 @@ package enum RemovalCause: UInt8, Hashable, Sendable, CaseIterable {
     /// The name in metrics and in `explain`.
     package var name: String {
         switch self {
-        case .expired: "expired"
-        case .evicted: "evicted"
-        case .removed: "removed"
-        case .tagged: "removed_by_tag"
-        case .notStored: "not_stored"
-        case .outdated: "outdated"
-        case .released: "slot_released"
+        case .expired:
+            "expired"
+        case .evicted:
+            "evicted"
+        case .removed:
+            "removed"
+        case .tagged:
+            "removed_by_tag"
+        case .notStored:
+            "not_stored"
+        case .outdated:
+            "outdated"
+        case .released:
+            "slot_released"
         }
     }
 }
@@ -38,9 +45,13 @@ package struct RemovalCounts: Hashable, Sendable {
 
     package subscript(cause: RemovalCause) -> Int { counts[Int(cause.rawValue)] }
 
-    mutating func increment(_ cause: RemovalCause) { counts[Int(cause.rawValue)] &+= 1 }
+    mutating func increment(_ cause: RemovalCause) {
+        counts[Int(cause.rawValue)] &+= 1
+    }
 
-    mutating func add(_ other: RemovalCounts) { counts &+= other.counts }
+    mutating func add(_ other: RemovalCounts) {
+        counts &+= other.counts
+    }
 }
 
 /// Records the causes of recent removals, so that a miss can report its cause. The table takes one byte for each entry in the store.
@@ -52,7 +63,8 @@ struct RemovalCauseTable: ~Copyable {
 
     // A line has 27 cells of 16 bits and a 16-bit cursor. Two timestamps follow: when the cursor last wrapped around to the first cell, and
     // when the newest cell was written.
-    private static let lapStartOffset = 56, newestOffset = 60
+    private static let lapStartOffset = 56
+    private static let newestOffset = 60
 
     private var table = LineTable()
     /// Holds the records while `table` has no lines, because the shard has stored nothing yet or memory was refused.
@@ -68,7 +80,9 @@ struct RemovalCauseTable: ~Copyable {
         self.reserveLine = reserveLine
     }
 
-    private func line(_ hash: UInt32) -> UnsafeMutableRawPointer { table.lines > 0 ? table.line(hash) : reserveLine }
+    private func line(_ hash: UInt32) -> UnsafeMutableRawPointer {
+        table.lines > 0 ? table.line(hash) : reserveLine
+    }
 
     /// Records a removal in O(1), touching one cache line.
     mutating func insert(_ hash: UInt32, _ cause: RemovalCause, now: Tick) {
@@ -76,12 +90,18 @@ struct RemovalCauseTable: ~Copyable {
         let cursor = Self.cursor(line)
         Self.set(line, cursor, Self.tag(hash) << 3 | UInt32(cause.rawValue))
         Self.set(line, Self.cellsPerLine, UInt32(truncatingIfNeeded: cursor &+ 1))
-        if cursor == 0 { RelaxedAtomics.store32(line + Self.lapStartOffset, now.value) }
+        if cursor == 0 {
+            RelaxedAtomics.store32(line + Self.lapStartOffset, now.value)
+        }
         RelaxedAtomics.store32(line + Self.newestOffset, now.value)
     }
 
     @inline(__always)
-    func prefetch(_ hash: UInt32) { if table.lines > 0 { peercache_prefetch(table.line(hash)) } }
+    func prefetch(_ hash: UInt32) {
+        if table.lines > 0 {
+            peercache_prefetch(table.line(hash))
+        }
+    }
 
     /// Returns the latest recorded cause for a hash, if any. The time is estimated from the record's position. This reads one cache line.
     func last(_ hash: UInt32) -> (cause: RemovalCause, at: Tick)? {
@@ -90,11 +110,14 @@ struct RemovalCauseTable: ~Copyable {
         // Do not wrap the cursor to zero here. If the ring's last cell was just written, the code below would mistake it for an old cell.
         let cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
         for age in 1...Self.cellsPerLine {
-            let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine, cell = Self.cell(line, position)
+            let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine
+            let cell = Self.cell(line, position)
             guard cell >> 3 == tag, let cause = RemovalCause(rawValue: UInt8(cell & 7)) else { continue }
             let lapStart = Tick(RelaxedAtomics.load32(line + Self.lapStartOffset))
             // A record that was written before the ring last wrapped has no known time, so report the time of the wrap as an upper bound.
-            guard position < cursor else { return (cause, lapStart) }
+            guard position < cursor else {
+                return (cause, lapStart)
+            }
             let span = Int64(max(0, lapStart.distance(to: Tick(RelaxedAtomics.load32(line + Self.newestOffset)))))
             return (cause, lapStart.later(by: UInt32(span * Int64(position) / Int64(max(1, cursor - 1)))))
         }
@@ -104,9 +127,15 @@ struct RemovalCauseTable: ~Copyable {
     // MARK: Size
 
     @inline(__always)
-    mutating func reserveCapacity(entries: Int) { if entries > entriesMax { entriesMax = entries } }
+    mutating func reserveCapacity(entries: Int) {
+        if entries > entriesMax {
+            entriesMax = entries
+        }
+    }
 
-    mutating func resetSizeEstimate() { entriesMax = 0 }
+    mutating func resetSizeEstimate() {
+        entriesMax = 0
+    }
 
     /// The target number of lines: one byte per entry, but at least 512 bytes. The number is rounded down here, because `LineTable` rounds
     /// it up. `LineTable` rounds counts of up to 256 lines to a multiple of 8, and adds up to 64 lines to larger counts.
@@ -130,16 +159,22 @@ struct RemovalCauseTable: ~Copyable {
         return true
     }
 
-    mutating func removeAll(_ memory: some PolicyMemory) { table.removeAll(memory) }
+    mutating func removeAll(_ memory: some PolicyMemory) {
+        table.removeAll(memory)
+    }
 
     // MARK: Cells
 
     /// Returns the 13 hash bits that a record stores. The hash is mixed first, because its lowest bits already select the line.
     @inline(__always)
-    private static func tag(_ hash: UInt32) -> UInt32 { ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19 }
+    private static func tag(_ hash: UInt32) -> UInt32 {
+        ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19
+    }
 
     @inline(__always)
-    private static func cursor(_ line: UnsafeMutableRawPointer) -> Int { Int(cell(line, cellsPerLine)) % cellsPerLine }
+    private static func cursor(_ line: UnsafeMutableRawPointer) -> Int {
+        Int(cell(line, cellsPerLine)) % cellsPerLine
+    }
 
     @inline(__always)
     private static func cell(_ line: UnsafeMutableRawPointer, _ position: Int) -> UInt32 {
@@ -148,7 +183,8 @@ struct RemovalCauseTable: ~Copyable {
 
     @inline(__always)
     private static func set(_ line: UnsafeMutableRawPointer, _ position: Int, _ cell: UInt32) {
-        let word = line + position / 2 &* 4, shift = UInt32(position % 2 &* 16)
+        let word = line + position / 2 &* 4
+        let shift = UInt32(position % 2 &* 16)
         RelaxedAtomics.store32(word, RelaxedAtomics.load32(word) & ~(0xFFFF << shift) | cell << shift)
     }
 }

@@ -10,9 +10,12 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     private let address: UnsafeMutableRawPointer
 
     /// - Parameter address: Points to ``bytes`` zeroed bytes that outlive this value.
-    init(_ address: UnsafeMutableRawPointer) { self.address = address }
+    init(_ address: UnsafeMutableRawPointer) {
+        self.address = address
+    }
 
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
+
     @inline(__always)
     var hitFilter: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
@@ -29,7 +32,9 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
 
     /// Starts a read and returns the sequence number. An odd number means that a change is in progress.
     @inline(__always)
-    func beginRead() -> UInt64 { sequence.pointee.load(ordering: .acquiring) }
+    func beginRead() -> UInt64 {
+        sequence.pointee.load(ordering: .acquiring)
+    }
 
     /// Returns whether everything read since ``beginRead()`` is consistent.
     @inline(__always)
@@ -48,18 +53,26 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
     private static let unsaturated: UInt32 = 257
 
     /// Asks readers to report only an entry's first hit in this era of the ``EraClock``.
-    func set(_ era: UInt8) { word.pointee.store(UInt32(era), ordering: .relaxed) }
+    func set(_ era: UInt8) {
+        word.pointee.store(UInt32(era), ordering: .relaxed)
+    }
 
-    func setEachHit() { word.pointee.store(Self.eachHit, ordering: .relaxed) }
+    func setEachHit() {
+        word.pointee.store(Self.eachHit, ordering: .relaxed)
+    }
 
     /// Asks readers to report hits on entries whose frequency counter is not yet saturated.
-    func setUnsaturated() { word.pointee.store(Self.unsaturated, ordering: .relaxed) }
+    func setUnsaturated() {
+        word.pointee.store(Self.unsaturated, ordering: .relaxed)
+    }
 
     /// Returns whether a hit must be reported. `tail` is the word of the entry's header that holds its state and time of last use.
     @inline(__always)
     func shouldRecordHit(_ tail: UInt32) -> Bool {
         let word = word.pointee.load(ordering: .relaxed)
-        if word < Self.eachHit { return tail &>> 24 != word }
+        if word < Self.eachHit {
+            return tail &>> 24 != word
+        }
         return word == Self.eachHit || PolicyState.afterHit(UInt8(truncatingIfNeeded: tail &>> 16)) != nil
     }
 }

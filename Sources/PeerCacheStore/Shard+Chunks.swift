@@ -18,7 +18,9 @@ extension Shard {
     /// Returns the tags and the value, or `nil` if they are split over a chain of chunks.
     @inline(__always)
     func contiguousContent(_ entry: EntryRef) -> UnsafeRawBufferPointer? {
-        if entry.state.isChain { return nil }
+        if entry.state.isChain {
+            return nil
+        }
         let chunk = slab.address(entry.chunk)
         return UnsafeRawBufferPointer(start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
     }
@@ -30,13 +32,16 @@ extension Shard {
         }
         let key = key(entry)
         var part = UnsafeRawPointer(key.baseAddress.unsafelyUnwrapped + key.count)
-        var (position, length) = (0, layout(entry).firstPart)
+        var position = 0
+        var length = layout(entry).firstPart
         var next = RelaxedAtomics.load32(slab.address(entry.chunk) + 4)
         while position < range.upperBound {
             let overlap = range.clamped(to: position..<min(position + length, Int(entry.contentBytes)))
             if !overlap.isEmpty {
                 (target + (overlap.lowerBound - range.lowerBound)).copyInPieces(
-                    from: part + (overlap.lowerBound - position), byteCount: overlap.count)
+                    from: part + (overlap.lowerBound - position),
+                    byteCount: overlap.count
+                )
             }
             position += length
             guard next != 0 else { break }
@@ -59,12 +64,16 @@ extension Shard {
                 pending.pieceCount += 1
             }
         }
-        if pending.chunk == 0 { pending.chunk = slab.allocate(layout.firstClass) }
+        if pending.chunk == 0 {
+            pending.chunk = slab.allocate(layout.firstClass)
+        }
         return pending.chunk != 0
     }
 
     mutating func allocateEntry(_ pending: inout PendingWrite) -> Bool {
-        if pending.entry != 0 { return true }
+        if pending.entry != 0 {
+            return true
+        }
         let item = slab.allocate(SizeClass.entry)
         guard item != 0 else { return false }
         // Clear the entry's `chunk` field, so that the entry counts as free until it is written.
@@ -74,9 +83,13 @@ extension Shard {
     }
 
     mutating func release(_ pending: inout PendingWrite) {
-        if pending.chunk != 0 { slab.free(pending.chunk) }
+        if pending.chunk != 0 {
+            slab.free(pending.chunk)
+        }
         freePieces(pending.pieces)
-        if pending.entry != 0 { freeEntry(pending.entry) }
+        if pending.entry != 0 {
+            freeEntry(pending.entry)
+        }
         pending = PendingWrite()
     }
 
@@ -89,7 +102,9 @@ extension Shard {
         guard layout.isChain else {
             var writer = WordWriter(slab.address(pending.chunk), head: UInt64(request.key.count), headBytes: ChunkLayout.header)
             writer.append(request.key)
-            if !request.tags.isEmpty { writer.append(request.tags) }
+            if !request.tags.isEmpty {
+                writer.append(request.tags)
+            }
             writer.append(request.value)
             return writer.finish()
         }
@@ -105,21 +120,25 @@ extension Shard {
         let firstPart = layout.firstPart - request.tags.count
         writer.append(UnsafeRawBufferPointer(rebasing: request.value[..<firstPart]))
         writer.finish()
-        var (position, piece) = (firstPart, pending.pieces)
+        var position = firstPart
+        var piece = pending.pieces
         while position < request.value.count, piece != 0 {
             let next = RelaxedAtomics.load32(slab.address(piece))
             let end = min(position + ChunkLayout.piecePart, request.value.count)
             var writer = WordWriter(slab.address(piece), head: UInt64(next), headBytes: ChunkLayout.pieceHeader)
             writer.append(UnsafeRawBufferPointer(rebasing: request.value[position..<end]))
             writer.finish()
-            (position, piece) = (end, next)
+            position = end
+            piece = next
         }
     }
 
     /// Frees the chunks of an entry. They must no longer be reachable from the index.
     @inline(__always)
     mutating func freeChunks(_ chunk: UInt32, isChain: Bool) {
-        if isChain { freePieces(RelaxedAtomics.load32(slab.address(chunk) + 4)) }
+        if isChain {
+            freePieces(RelaxedAtomics.load32(slab.address(chunk) + 4))
+        }
         slab.free(chunk)
     }
 
@@ -133,5 +152,7 @@ extension Shard {
     }
 
     @inline(__always)
-    mutating func freeEntry(_ handle: UInt32) { slab.free(handle &<< 1) }
+    mutating func freeEntry(_ handle: UInt32) {
+        slab.free(handle &<< 1)
+    }
 }

@@ -17,16 +17,24 @@ extension Shard {
     /// That entry is never evicted, but compaction may change its handle.
     @inline(__always)
     mutating func makeRoom(
-        _ request: WriteRequest, _ found: inout UInt32, _ pending: inout PendingWrite, mayWait: Bool, mayChooseDonor: Bool
+        _ request: WriteRequest,
+        _ found: inout UInt32,
+        _ pending: inout PendingWrite,
+        mayWait: Bool,
+        mayChooseDonor: Bool
     ) -> AllocationResult {
         var evicted = 0
         while true {
             if allocate(&pending, request.layout) {
-                if found != 0 { return .ready }
+                if found != 0 {
+                    return .ready
+                }
                 if allocateEntry(&pending) {
                     switch index.prepare(request.hash, &slab, seqLock) {
-                    case .ready: return .ready
-                    case .noMemory: break
+                    case .ready:
+                        return .ready
+                    case .noMemory:
+                        break
                     case .crowded:
                         drop(index.entryWithLowestStamp(request.hash), .evicted)
                         continue
@@ -34,14 +42,20 @@ extension Shard {
                 }
             }
             let room = makePage(request, &found, &evicted, mayWait: mayWait, mayChooseDonor: mayChooseDonor)
-            if case .progress = room { continue }
+            if case .progress = room {
+                continue
+            }
             return room
         }
     }
 
     /// Evicts one entry or compacts pages. Compaction may change the handle in `found`.
     private mutating func makePage(
-        _ request: WriteRequest, _ found: inout UInt32, _ evicted: inout Int, mayWait: Bool, mayChooseDonor: Bool
+        _ request: WriteRequest,
+        _ found: inout UInt32,
+        _ evicted: inout Int,
+        mayWait: Bool,
+        mayChooseDonor: Bool
     ) -> AllocationResult {
         if evicted == 0, mayWait, mayChooseDonor,
             let donor = shared.ages.pointee.donor(for: number, own: nextVictim(), now: request.now, hand: &donorCursor)
@@ -51,10 +65,16 @@ extension Shard {
         // Compact if the pages are fragmented, or as a last resort if the shard has nothing left to evict.
         if shouldCompact || !hasVictim(sparing: found) {
             let freedPage = compact()
-            if found != 0 { found = find(request.id, request.key) }  // Compaction relocates entries.
-            if freedPage { return .progress }
+            if found != 0 {
+                found = find(request.id, request.key)
+            }  // Compaction relocates entries.
+            if freedPage {
+                return .progress
+            }
         }
-        if evicted >= Self.evictionsMax { return mayWait ? .step(.retry) : .none }
+        if evicted >= Self.evictionsMax {
+            return mayWait ? .step(.retry) : .none
+        }
         guard let victim = victim(incoming: EntryRef.headerCharge + request.layout.charge, sparing: found) else {
             return mayWait ? .step(.blocked(donor: shared.ages.pointee.next())) : .none
         }
@@ -69,7 +89,9 @@ extension Shard {
     private mutating func prefetchNextVictim() {
         let handle = order.oldest(entries)
         guard handle != 0 else { return }
-        let entry = entries[handle], chunk = slab.address(entry.chunk), neighbour = entries[entry.newer].address
+        let entry = entries[handle]
+        let chunk = slab.address(entry.chunk)
+        let neighbour = entries[entry.newer].address
         peercache_prefetch(chunk)
         peercache_prefetch(chunk + 64)
         peercache_prefetch(neighbour)
@@ -84,9 +106,13 @@ extension Shard {
     /// - Parameter incoming: The size of the value that needs the room, or 0 if the memory is needed elsewhere.
     mutating func victim(incoming: Int, sparing spared: UInt32) -> UInt32? {
         let tombstone = tombstones.last(sparing: spared, entries)
-        if tombstone != 0, shared.budget.pointee.hasTooManyTombstones { return tombstone }
+        if tombstone != 0, shared.budget.pointee.hasTooManyTombstones {
+            return tombstone
+        }
         let value = order.victim(incoming: incoming, sparing: spared, entries)
-        if value != 0 { return value }
+        if value != 0 {
+            return value
+        }
         return tombstone == 0 ? nil : tombstone
     }
 
@@ -101,9 +127,13 @@ extension Shard {
         var slice = SweepProgress()
         let before = slab.pageCount
         while before - slab.pageCount < pages, slice.dropped < dropsMax {
-            if shouldCompact, compact() { continue }
+            if shouldCompact, compact() {
+                continue
+            }
             guard let victim = victim(incoming: 0, sparing: 0) else {
-                if compact() { continue }
+                if compact() {
+                    continue
+                }
                 break
             }
             slice.bytes += charge(entries[victim])
@@ -117,7 +147,9 @@ extension Shard {
 
     /// Publishes the age of the oldest value to the other shards. A hit does not call this method, so the published age may be too high.
     @inline(__always)
-    mutating func publishAge() { shared.ages.pointee.publish(number, nextVictim()) }
+    mutating func publishAge() {
+        shared.ages.pointee.publish(number, nextVictim())
+    }
 
     @inline(__always)
     private mutating func nextVictim() -> ShardAges.Victim? {
@@ -139,9 +171,15 @@ extension Shard {
     mutating func compact() -> Bool {
         let before = slab.pageCount
         guard let kinds = slab.closeEmptiest() else { return false }
-        if kinds.chunks { moveChunks() }
-        if kinds.entries { forEachEntry(inPagesFrom: slab.closed) { $0.moveEntry($1) } }
-        if kinds.index { index.moveOutOfClosedPages(&slab, seqLock) }
+        if kinds.chunks {
+            moveChunks()
+        }
+        if kinds.entries {
+            forEachEntry(inPagesFrom: slab.closed) { $0.moveEntry($1) }
+        }
+        if kinds.index {
+            index.moveOutOfClosedPages(&slab, seqLock)
+        }
         slab.finishClosing()
         return slab.pageCount < before
     }
@@ -150,12 +188,15 @@ extension Shard {
         let state = slab.state(SizeClass.entry)
         for head in [state.full, state.partial, slab.closed] {
             forEachEntry(inPagesFrom: head) { shard, item in
-                let entry = shard.entries[item >> 1], chunk = entry.chunk
+                let entry = shard.entries[item >> 1]
+                let chunk = entry.chunk
                 if let copy = shard.slab.copyIfClosed(chunk) {
                     shard.seqLock.write { entry.chunk = copy }
                     shard.slab.free(chunk)
                 }
-                if entry.state.isChain { Self.movePieces(shard.slab.address(entry.chunk) + 4, &shard.slab) }
+                if entry.state.isChain {
+                    Self.movePieces(shard.slab.address(entry.chunk) + 4, &shard.slab)
+                }
             }
         }
     }
@@ -168,7 +209,9 @@ extension Shard {
             if record.sizeClass == SizeClass.entry {
                 for number in 0..<Int(record.highWaterMark) {
                     let item = page << 11 + UInt32(number * EntryRef.bytes / 8)
-                    if entries[item >> 1].chunk != 0 { body(&self, item) }
+                    if entries[item >> 1].chunk != 0 {
+                        body(&self, item)
+                    }
                 }
             }
             page = record.next
@@ -190,11 +233,19 @@ extension Shard {
 
     private mutating func moveEntry(_ item: UInt32) {
         guard let copy = slab.copyIfClosed(item) else { return }
-        let (old, new) = (item >> 1, copy >> 1)
-        let (hash, state) = (entries[new].hash, entries[new].state)
+        let old = item >> 1
+        let new = copy >> 1
+        let hash = entries[new].hash
+        let state = entries[new].state
         seqLock.write { index.moved(hash, from: old, to: new) }
-        if state.isTombstone { tombstones.moved(to: new, entries) } else { order.moved(to: new, entries) }
-        if state.expires { wheel.moved(to: new, entries) }
+        if state.isTombstone {
+            tombstones.moved(to: new, entries)
+        } else {
+            order.moved(to: new, entries)
+        }
+        if state.expires {
+            wheel.moved(to: new, entries)
+        }
         freeEntry(old)
     }
 }

@@ -5,7 +5,9 @@ extension Shard {
     /// - Parameter body: Receives each entry's tags and value (``EntryInfo/split(_:)``), or `nil` if their size exceeds `valueBytesMax()`.
     /// - Complexity: O(entries in the bucket and its neighbours in the index).
     mutating func bucket(
-        _ bucket: BucketIndex, now: Tick, valueBytesMax: () -> Int,
+        _ bucket: BucketIndex,
+        now: Tick,
+        valueBytesMax: () -> Int,
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp {
         let last = UInt32(truncatingIfNeeded: bucket.index) << 15 | 0x7FFF
@@ -28,9 +30,13 @@ extension Shard {
     }
 
     private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void) {
-        if let content = contiguousContent(entry) { return body(entry.id, key(entry), entry.info, content) }
+        if let content = contiguousContent(entry) {
+            return body(entry.id, key(entry), entry.info, content)
+        }
         withUnsafeTemporaryAllocation(byteCount: Int(entry.contentBytes), alignment: 16) { buffer in
-            if let start = buffer.baseAddress { copyContent(entry, 0..<buffer.count, to: start) }
+            if let start = buffer.baseAddress {
+                copyContent(entry, 0..<buffer.count, to: start)
+            }
             body(entry.id, key(entry), entry.info, UnsafeRawBufferPointer(buffer))
         }
     }
@@ -47,7 +53,9 @@ extension Shard {
                 retained += 1
             }
         }
-        if retained < handles.count { publishAge() }
+        if retained < handles.count {
+            publishAge()
+        }
         return retained
     }
 }

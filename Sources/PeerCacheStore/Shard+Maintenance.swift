@@ -24,19 +24,24 @@ extension Shard {
             drop(handle, .due)
             slice.dropped += 1
         }
-        if slice.dropped > 0 { publishAge() }
+        if slice.dropped > 0 {
+            publishAge()
+        }
         return slice
     }
 
     /// Starts a new pass of ``dropCleared(scanMax:bytesMax:)``.
-    mutating func startClearing() { clearingHash = index.hashes.lowerBound }
+    mutating func startClearing() {
+        clearingHash = index.hashes.lowerBound
+    }
 
     /// Drops cleared entries, one index block at a time, resuming where the last call stopped. The pass may skip entries that are inserted
     /// while it runs. Those entries are newer than the clear that started the pass, because the store rejects older writes.
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
         var slice = SweepProgress()
         while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {
-            let hash = UInt32(truncatingIfNeeded: clearingHash), location = index.location(hash)
+            let hash = UInt32(truncatingIfNeeded: clearingHash)
+            let location = index.location(hash)
             clearingHash = index.end(of: location, hash)
             index.withHandles(in: location.word) { handles in
                 slice.examined += handles.count
@@ -48,7 +53,9 @@ extension Shard {
             }
         }
         slice.isComplete = clearingHash >= index.hashes.upperBound
-        if slice.dropped > 0 { publishAge() }
+        if slice.dropped > 0 {
+            publishAge()
+        }
         return slice
     }
 

@@ -94,7 +94,13 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     /// Why an entry is dropped. `due` means that the entry has expired and was already removed from the timer wheel.
     enum DropReason: Equatable {
-        case evicted, expired, due, collected, cleared, outdated, released
+        case evicted
+        case expired
+        case due
+        case collected
+        case cleared
+        case outdated
+        case released
         /// A write replaced the entry, but was not stored itself.
         case discarded(RemovalCause)
     }
@@ -111,9 +117,12 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         case .evicted:
             counts.evictions += 1
             shared.caches.pointee.counts(entry.cache, shard: number)?.pointee.addEviction()
-        case .expired, .due: counts.expiries += 1
-        case .collected: counts.collectedTombstones += 1
-        case .cleared, .discarded, .outdated, .released: break
+        case .expired, .due:
+            counts.expiries += 1
+        case .collected:
+            counts.collectedTombstones += 1
+        case .cleared, .discarded, .outdated, .released:
+            break
         }
         remove(handle, reason)
     }
@@ -125,15 +134,25 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         if let removalCause = cause(of: entry, reason) {
             recordRemoval(of: entry, removalCause)
         }
-        let (hash, chunk, state) = (entry.hash, entry.chunk, entry.state)
+        let hash = entry.hash
+        let chunk = entry.chunk
+        let state = entry.state
         account(entry, sign: -1)
-        if state.expires, reason != .due { wheel.remove(handle, entries) }
-        if state.isTombstone { tombstones.remove(handle, entries) } else { order.removed(handle, entries) }
+        if state.expires, reason != .due {
+            wheel.remove(handle, entries)
+        }
+        if state.isTombstone {
+            tombstones.remove(handle, entries)
+        } else {
+            order.removed(handle, entries)
+        }
         var isSparse = false
         seqLock.write { isSparse = index.remove(hash, handle) }
         freeChunks(chunk, isChain: state.isChain)
         freeEntry(handle)
-        if isSparse { index.shrink(hash, &slab, seqLock) }
+        if isSparse {
+            index.shrink(hash, &slab, seqLock)
+        }
     }
 
     /// Adds an entry to the usage counters if `sign` is 1, or subtracts it if `sign` is -1.
@@ -150,7 +169,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     }
 
     @inline(__always)
-    func charge(_ entry: EntryRef) -> Int { entry.charge(entries.base) }
+    func charge(_ entry: EntryRef) -> Int {
+        entry.charge(entries.base)
+    }
 
     // MARK: Slots
 
@@ -167,7 +188,9 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         while let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { handles in
                 for handle in handles where shouldRemove(entries[handle].cache) {
-                    if keepsTombstones, entries[handle].state.isTombstone { continue }
+                    if keepsTombstones, entries[handle].state.isTombstone {
+                        continue
+                    }
                     remove(handle, .released)
                 }
             }
@@ -179,8 +202,11 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Returns whether a slot has no entries and no watermarks. The search stops at the first index block that has an entry of the slot.
     func isEmpty(_ slot: Int) -> Bool {
         guard slots.hasNoWatermark(slot) else { return false }
-        var cursor: UInt32? = UInt32(slot) << 18, isEmpty = true
-        while isEmpty, let start = cursor { cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty } }
+        var cursor: UInt32? = UInt32(slot) << 18
+        var isEmpty = true
+        while isEmpty, let start = cursor {
+            cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty }
+        }
         return isEmpty
     }
 }
@@ -210,7 +236,9 @@ enum KeyBytes {
         guard count >= 8 else {
             var offset = 0
             while offset < count {
-                if lhs.load(fromByteOffset: offset, as: UInt8.self) != rhs.load(fromByteOffset: offset, as: UInt8.self) { return false }
+                if lhs.load(fromByteOffset: offset, as: UInt8.self) != rhs.load(fromByteOffset: offset, as: UInt8.self) {
+                    return false
+                }
                 offset &+= 1
             }
             return true

@@ -3,22 +3,32 @@ internal import Synchronization
 /// Resizes the index. A block grows by two lines at a time. It splits when it can grow no further, and it shrinks when it is sparse. Every
 /// change that lock-free readers can see is made under the sequence lock.
 extension ShardIndex {
-    enum Room: Sendable { case ready, noMemory, crowded }
+    enum Room: Sendable {
+        case ready
+        case noMemory
+        case crowded
+    }
 
     /// Makes room for one more entry with this hash, growing or splitting its block if necessary.
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
-        if hasRoom(hash) { return .ready }
+        if hasRoom(hash) {
+            return .ready
+        }
         // Growing blocks move to larger size classes and leave sparse pages behind. Compact the index, so that those pages are freed.
         if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
             moveOutOfClosedPages(&slab, seqLock)
             slab.finishClosing()
         }
         for _ in 0..<64 {  // Each iteration adds lines or uses one more bit of the hash.
-            if hasRoom(hash) { return .ready }
+            if hasRoom(hash) {
+                return .ready
+            }
             let location = self.location(hash)
             let room = location.word.isEmpty ? addBlock(location, &slab, seqLock) : grow(location, for: hash, &slab, seqLock)
-            if room != .ready { return room }
+            if room != .ready {
+                return room
+            }
         }
         return .crowded
     }
@@ -26,14 +36,19 @@ extension ShardIndex {
     private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         guard let block = allocate(lines: 2, &slab) else { return .noMemory }
         // Let the neighbouring empty words point to the new block too. They must form an aligned range whose size is a power of two.
-        var (start, size) = (location.position, 1)
+        var start = location.position
+        var size = 1
         while location.parent != nil, size < location.count {
             let buddy = start ^ size
             guard (buddy..<buddy + size).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { break }
             start &= ~size
             size *= 2
         }
-        seqLock.write { for position in start..<start + size { RelaxedAtomics.store32(location.words + position * 4, block.bits) } }
+        seqLock.write {
+            for position in start..<start + size {
+                RelaxedAtomics.store32(location.words + position * 4, block.bits)
+            }
+        }
         return .ready
     }
 
@@ -52,7 +67,9 @@ extension ShardIndex {
                     replace(location, by: block, seqLock)
                     slab.free(old.item)
                 }
-                if room != .crowded { return room }
+                if room != .crowded {
+                    return room
+                }
             }
             return split(location, old, all, &slab, seqLock)
         }
@@ -60,11 +77,17 @@ extension ShardIndex {
 
     /// Builds a new block with these entries. The result is `.crowded` if they do not fit into 16 lines.
     private func build(_ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab) -> (room: Room, block: IndexWord) {
-        if handles.isEmpty { return (.ready, .empty) }
+        if handles.isEmpty {
+            return (.ready, .empty)
+        }
         var lines = linesMin
         while lines <= IndexWord.linesMax {
-            guard let block = allocate(lines: lines, &slab) else { return (.noMemory, .empty) }
-            if handles.allSatisfy({ insert(entries[$0].hash, $0, into: block) }) { return (.ready, block) }
+            guard let block = allocate(lines: lines, &slab) else {
+                return (.noMemory, .empty)
+            }
+            if handles.allSatisfy({ insert(entries[$0].hash, $0, into: block) }) {
+                return (.ready, block)
+            }
             slab.free(block.item)
             lines += 2
         }
@@ -85,16 +108,26 @@ extension ShardIndex {
 
     private func replace(_ location: Location, by new: IndexWord, _ seqLock: SeqLock) {
         let run = location.run
-        seqLock.write { for position in run { RelaxedAtomics.store32(location.words + position * 4, new.bits) } }
+        seqLock.write {
+            for position in run {
+                RelaxedAtomics.store32(location.words + position * 4, new.bits)
+            }
+        }
     }
 
     // MARK: Splitting
 
     private func split(
-        _ location: Location, _ old: IndexWord, _ handles: UnsafeMutableBufferPointer<UInt32>, _ slab: inout Slab, _ seqLock: SeqLock
+        _ location: Location,
+        _ old: IndexWord,
+        _ handles: UnsafeMutableBufferPointer<UInt32>,
+        _ slab: inout Slab,
+        _ seqLock: SeqLock
     ) -> Room {
         let run = location.run
-        if run.count == 1 { return deepen(location, &slab, seqLock) }
+        if run.count == 1 {
+            return deepen(location, &slab, seqLock)
+        }
         // Split the range of words that point to this block into two halves. The range is aligned and its size is a power of two, so one
         // bit of an entry's hash selects the entry's half.
         let middle = run.lowerBound + run.count / 2
@@ -107,7 +140,9 @@ extension ShardIndex {
         guard lower.room == .ready else { return lower.room }
         let upper = buildHalf(of: old, handles, split..<handles.count, &slab)
         guard upper.room == .ready else {
-            if !lower.block.isEmpty { slab.free(lower.block.item) }
+            if !lower.block.isEmpty {
+                slab.free(lower.block.item)
+            }
             return upper.room
         }
         seqLock.write {
@@ -121,12 +156,17 @@ extension ShardIndex {
 
     /// Builds a block with the given range of `handles`, which lists all entries of `old`. This fails only for lack of memory.
     private func buildHalf(
-        of old: IndexWord, _ handles: UnsafeMutableBufferPointer<UInt32>, _ range: Range<Int>, _ slab: inout Slab
+        of old: IndexWord,
+        _ handles: UnsafeMutableBufferPointer<UInt32>,
+        _ range: Range<Int>,
+        _ slab: inout Slab
     ) -> (room: Room, block: IndexWord) {
         let rebuilt = build(UnsafeMutableBufferPointer(rebasing: handles[range]), linesMin: Self.lines(for: range.count), &slab)
         guard rebuilt.room == .crowded else { return rebuilt }
         // Whether entries fit into a block depends on the order of insertion. They did fit into the old block, so keep their positions.
-        guard let block = allocate(lines: old.lines, &slab) else { return (.noMemory, .empty) }
+        guard let block = allocate(lines: old.lines, &slab) else {
+            return (.noMemory, .empty)
+        }
         for offset in stride(from: 0, to: old.lines * IndexLine.bytes, by: MemoryLayout<UInt64>.size) {
             let word = RelaxedAtomics.load(address(old.offset + offset))
             RelaxedAtomics.store(address(block.offset + offset), word)
@@ -138,7 +178,9 @@ extension ShardIndex {
         return (.ready, block)
     }
 
-    private static func lines(for count: Int) -> Int { min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2)) }
+    private static func lines(for count: Int) -> Int {
+        min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2))
+    }
 
     /// Doubles the directory that contains `location`. If `location` is a root or the directory cannot grow, this adds a nested directory.
     private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
@@ -159,7 +201,9 @@ extension ShardIndex {
         let item = slab.allocate(IndexWord.directoryClass(IndexWord.depthMin))
         guard item != 0 else { return .noMemory }
         let new = IndexWord(item: item, depth: IndexWord.depthMin)
-        for position in 0..<1 << IndexWord.depthMin { RelaxedAtomics.store32(address(new.offset) + position * 4, location.word.bits) }
+        for position in 0..<1 << IndexWord.depthMin {
+            RelaxedAtomics.store32(address(new.offset) + position * 4, location.word.bits)
+        }
         seqLock.write { RelaxedAtomics.store32(location.address, new.bits) }
         return .ready
     }
@@ -183,7 +227,9 @@ extension ShardIndex {
         withHandles(in: old) { all in
             let (room, block) = build(all, linesMin: min(lines, Self.lines(for: count + count / 4)), &slab)
             guard room == .ready else { return }
-            guard block.lines < old.lines else { return slab.free(block.item) }
+            guard block.lines < old.lines else {
+                return slab.free(block.item)
+            }
             replace(location, by: block, seqLock)
             slab.free(old.item)
         }
@@ -225,7 +271,9 @@ extension ShardIndex {
         let first = Int(hash >> rootShift) - firstRoot
         var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
         while location.word.isDirectory {
-            if UInt64(hash) & ((1 << UInt64(location.shift)) - 1) == 0 { body(location) }
+            if UInt64(hash) & ((1 << UInt64(location.shift)) - 1) == 0 {
+                body(location)
+            }
             location = childLocation(location.word, location, hash)
         }
     }

@@ -26,10 +26,14 @@ struct ShardIndex {
     }
 
     @inline(__always)
-    func address(_ offset: Int) -> UnsafeMutableRawPointer { entries.base + offset }
+    func address(_ offset: Int) -> UnsafeMutableRawPointer {
+        entries.base + offset
+    }
 
     @inline(__always)
-    func line(_ word: IndexWord, _ number: Int) -> IndexLine { IndexLine(address: address(word.offset) + number &* IndexLine.bytes) }
+    func line(_ word: IndexWord, _ number: Int) -> IndexLine {
+        IndexLine(address: address(word.offset) + number &* IndexLine.bytes)
+    }
 
     // MARK: Ranges and directories
 
@@ -50,11 +54,18 @@ struct ShardIndex {
 
         /// The range of positions that point to the same block as this location. Roots never share a block.
         var run: Range<Int> {
-            guard parent != nil else { return position..<position + 1 }
+            guard parent != nil else {
+                return position..<position + 1
+            }
             let bits = word.bits
-            var (first, end) = (position, position + 1)
-            while first > 0, RelaxedAtomics.load32(words + (first - 1) * 4) == bits { first -= 1 }
-            while end < count, RelaxedAtomics.load32(words + end * 4) == bits { end += 1 }
+            var first = position
+            var end = position + 1
+            while first > 0, RelaxedAtomics.load32(words + (first - 1) * 4) == bits {
+                first -= 1
+            }
+            while end < count, RelaxedAtomics.load32(words + end * 4) == bits {
+                end += 1
+            }
             return first..<end
         }
     }
@@ -62,7 +73,9 @@ struct ShardIndex {
     func location(_ hash: UInt32) -> Location {
         let first = Int(hash &>> rootShift) &- firstRoot
         var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
-        while case let word = location.word, word.isDirectory { location = childLocation(word, location, hash) }
+        while case let word = location.word, word.isDirectory {
+            location = childLocation(word, location, hash)
+        }
         return location
     }
 
@@ -71,7 +84,12 @@ struct ShardIndex {
         let shift = location.shift &- UInt32(directory.depth)
         let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
         return Location(
-            words: address(directory.offset), parent: location.address, count: 1 << directory.depth, position: position, shift: shift)
+            words: address(directory.offset),
+            parent: location.address,
+            count: 1 << directory.depth,
+            position: position,
+            shift: shift
+        )
     }
 
     /// Returns the end (exclusive) of the range of hashes that share a block with `hash`. This also works for a range without a block.
@@ -108,10 +126,14 @@ struct ShardIndex {
             var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
             while candidates != 0 {
                 let handle = line.handle(candidates.trailingZeroBitCount)
-                if matches(handle) { return handle }
+                if matches(handle) {
+                    return handle
+                }
                 candidates &= candidates &- 1
             }
-            if overflow == 0 { return 0 }
+            if overflow == 0 {
+                return 0
+            }
             number = number &+ 1 == lines ? 0 : number &+ 1
         }
         return 0
@@ -121,7 +143,9 @@ struct ShardIndex {
     @inline(__always)
     func prefetch(_ hash: UInt32) {
         let block = block(hash)
-        if !block.isEmpty { peercache_prefetch(line(block, Self.line(hash, block.lines)).address) }
+        if !block.isEmpty {
+            peercache_prefetch(line(block, Self.line(hash, block.lines)).address)
+        }
     }
 
     /// Whether ``insert(_:_:)`` will succeed.
@@ -130,14 +154,18 @@ struct ShardIndex {
         guard !block.isEmpty else { return false }
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            if line(block, number).count < IndexLine.capacity { return true }
+            if line(block, number).count < IndexLine.capacity {
+                return true
+            }
             number = number + 1 == block.lines ? 0 : number + 1
         }
         return false
     }
 
     /// Adds a handle. Returns `false`, and changes nothing, if the hash's lines are full.
-    func insert(_ hash: UInt32, _ handle: UInt32) -> Bool { insert(hash, handle, into: block(hash)) }
+    func insert(_ hash: UInt32, _ handle: UInt32) -> Bool {
+        insert(hash, handle, into: block(hash))
+    }
 
     func insert(_ hash: UInt32, _ handle: UInt32, into block: IndexWord) -> Bool {
         guard !block.isEmpty else { return false }
@@ -158,7 +186,9 @@ struct ShardIndex {
     }
 
     /// Removes a handle. Returns `true` if its line is now nearly empty, so that ``shrink(_:_:_:)`` may be worthwhile.
-    func remove(_ hash: UInt32, _ handle: UInt32) -> Bool { remove(hash, handle, from: block(hash)) }
+    func remove(_ hash: UInt32, _ handle: UInt32) -> Bool {
+        remove(hash, handle, from: block(hash))
+    }
 
     func remove(_ hash: UInt32, _ handle: UInt32, from block: IndexWord) -> Bool {
         guard let (number, position) = locate(hash, handle, block) else {
@@ -176,7 +206,9 @@ struct ShardIndex {
 
     func moved(_ hash: UInt32, from old: UInt32, to new: UInt32) {
         let block = block(hash)
-        guard let (number, position) = locate(hash, old, block) else { return assertionFailure("an entry is not in the index") }
+        guard let (number, position) = locate(hash, old, block) else {
+            return assertionFailure("an entry is not in the index")
+        }
         line(block, number).setHandle(position, new)
     }
 
@@ -212,7 +244,9 @@ struct ShardIndex {
     /// Calls `body` with a copy of the block's handles, so that `body` may change the index.
     @inline(__always)
     func withHandles<Result>(
-        in block: IndexWord, where isIncluded: (UInt32) -> Bool = { _ in true }, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
+        in block: IndexWord,
+        where isIncluded: (UInt32) -> Bool = { _ in true },
+        _ body: (UnsafeMutableBufferPointer<UInt32>) -> Result
     ) -> Result {
         withUnsafeTemporaryAllocation(of: UInt32.self, capacity: IndexWord.linesMax * IndexLine.capacity) { handles in
             var count = 0
@@ -228,7 +262,8 @@ struct ShardIndex {
     /// Finds the block for `hash`, and calls `body` with the slot's entries in it, in any order. Entries with a lower hash are skipped.
     /// - Returns: The hash at which to continue, or `nil` if this was the slot's last block.
     func withHandles(ofSlot slot: Int, from hash: UInt32, _ body: (UnsafeMutableBufferPointer<UInt32>) -> Void) -> UInt32? {
-        let location = self.location(hash), next = end(of: location, hash)
+        let location = self.location(hash)
+        let next = end(of: location, hash)
         if location.word.isEmpty {
             // A joining peer checks all slots of its empty store several times.
             body(UnsafeMutableBufferPointer(start: nil, count: 0))
@@ -253,7 +288,9 @@ struct ShardIndex {
             var candidates = line(block, number).occupied
             while candidates != 0 {
                 let handle = line(block, number).handle(candidates.trailingZeroBitCount)
-                if lowest == 0 || entries[handle].stamp < entries[lowest].stamp { lowest = handle }
+                if lowest == 0 || entries[handle].stamp < entries[lowest].stamp {
+                    lowest = handle
+                }
                 candidates &= candidates - 1
             }
             number = number + 1 == block.lines ? 0 : number + 1

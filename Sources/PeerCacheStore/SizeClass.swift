@@ -12,9 +12,12 @@ enum SizeClass {
     @inline(__always)
     static func bytes(_ sizeClass: UInt8) -> Int {
         let number = Int(sizeClass)
-        if number < 15 { return 16 &+ number &* 8 }
+        if number < 15 {
+            return 16 &+ number &* 8
+        }
         if number < 47 {
-            let (exponent, eighth) = ((number &- 15) &>> 3 &+ 7, (number &- 15) & 7 &+ 9)
+            let exponent = (number &- 15) &>> 3 &+ 7
+            let eighth = (number &- 15) & 7 &+ 9
             return eighth &<< (exponent &- 3)
         }
         return larger(number)
@@ -22,20 +25,29 @@ enum SizeClass {
 
     private static func larger(_ number: Int) -> Int {
         switch number {
-        case 47: 2336
-        case 48: 2728
-        case 49: 3272
-        case 50: 4096
-        case 51: EntryRef.bytes
-        case 52...59: (number - 51) * 128
-        default: 2048 << (number - 60)
+        case 47:
+            2336
+        case 48:
+            2728
+        case 49:
+            3272
+        case 50:
+            4096
+        case 51:
+            EntryRef.bytes
+        case 52...59:
+            (number - 51) * 128
+        default:
+            2048 << (number - 60)
         }
     }
 
     /// Returns the smallest class that fits a chunk of 1 to 4,096 bytes.
     @inline(__always)
     static func chunk(_ bytes: Int) -> UInt8 {
-        if bytes <= 128 { return bytes <= 16 ? 0 : UInt8((bytes &- 9) &>> 3) }
+        if bytes <= 128 {
+            return bytes <= 16 ? 0 : UInt8((bytes &- 9) &>> 3)
+        }
         if bytes <= 2048 {
             let exponent = Int.bitWidth &- 1 &- (bytes &- 1).leadingZeroBitCount  // 7...10
             let eighth = (bytes &- 1) &>> (exponent &- 3) &- 8  // 0...7
@@ -60,8 +72,10 @@ struct ChunkLayout {
 
     @inline(__always)
     var isChain: Bool { Self.header + keyBytes + contentBytes > SizeClass.chunkMax }
+
     @inline(__always)
     var firstClass: UInt8 { isChain ? SizeClass.chunk(SizeClass.chunkMax) : SizeClass.chunk(Self.header + keyBytes + contentBytes) }
+
     /// The number of content bytes in the first chunk.
     var firstPart: Int { isChain ? SizeClass.chunkMax - Self.chainHeader - keyBytes : contentBytes }
     /// The number of pieces after the first chunk.
@@ -71,7 +85,9 @@ struct ChunkLayout {
 
     @inline(__always)
     var charge: Int {
-        guard isChain else { return SizeClass.bytes(firstClass) }
+        guard isChain else {
+            return SizeClass.bytes(firstClass)
+        }
         return pieces * SizeClass.chunkMax + SizeClass.bytes(lastClass)
     }
 }

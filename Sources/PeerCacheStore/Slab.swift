@@ -38,15 +38,23 @@ struct Slab: ~Copyable {
     }
 
     @inline(__always)
-    func address(_ item: UInt32) -> UnsafeMutableRawPointer { arena.pointee.base + Int(item) &* 8 }
+    func address(_ item: UInt32) -> UnsafeMutableRawPointer {
+        arena.pointee.base + Int(item) &* 8
+    }
 
     @inline(__always)
-    func page(of item: UInt32) -> UInt32 { item &>> 11 }
+    func page(of item: UInt32) -> UInt32 {
+        item &>> 11
+    }
 
     @inline(__always)
-    func record(_ page: UInt32) -> UnsafeMutablePointer<PageRecord> { records + Int(page) }
+    func record(_ page: UInt32) -> UnsafeMutablePointer<PageRecord> {
+        records + Int(page)
+    }
 
-    func state(_ sizeClass: UInt8) -> Class { classes[Int(sizeClass)] }
+    func state(_ sizeClass: UInt8) -> Class {
+        classes[Int(sizeClass)]
+    }
 
     // MARK: Items
 
@@ -54,7 +62,9 @@ struct Slab: ~Copyable {
     @inline(__always)
     mutating func allocate(_ sizeClass: UInt8) -> UInt32 {
         let state = classes + Int(sizeClass)
-        if state.pointee.partial == 0, !addPage(sizeClass) { return 0 }
+        if state.pointee.partial == 0, !addPage(sizeClass) {
+            return 0
+        }
         let page = state.pointee.partial
         let record = record(page)
         let item: UInt32
@@ -97,11 +107,17 @@ struct Slab: ~Copyable {
         record.pointee.free = UInt16(truncatingIfNeeded: item & 2047)
         let wasFull = record.pointee.used == state.pointee.perPage
         record.pointee.used &-= 1
-        if record.pointee.isClosed { return }  // ``finishClosing()`` releases or reopens the page.
+        if record.pointee.isClosed {
+            return
+        }  // ``finishClosing()`` releases or reopens the page.
         state.pointee.freeCount &+= 1
         freeBytes &+= Int(state.pointee.itemBytes)
         if record.pointee.used == 0 {
-            if wasFull { records.unlink(page, from: &state.pointee.full) } else { records.unlink(page, from: &state.pointee.partial) }
+            if wasFull {
+                records.unlink(page, from: &state.pointee.full)
+            } else {
+                records.unlink(page, from: &state.pointee.partial)
+            }
             state.pointee.freeCount &-= UInt32(state.pointee.perPage)
             freeBytes &-= Int(state.pointee.perPage) &* Int(state.pointee.itemBytes)
             release(page)
@@ -157,9 +173,12 @@ struct Slab: ~Copyable {
                 // Reserve free items for this page's contents, so that the same space is not promised to the next page that is closed.
                 state.pointee.freeCount -= UInt32(record(page).pointee.used)
                 switch UInt8(number) {
-                case SizeClass.entry: kinds.entries = true
-                case SizeClass.indexFirst...: kinds.index = true
-                default: kinds.chunks = true
+                case SizeClass.entry:
+                    kinds.entries = true
+                case SizeClass.indexFirst...:
+                    kinds.index = true
+                default:
+                    kinds.chunks = true
                 }
             }
         }
@@ -175,9 +194,12 @@ struct Slab: ~Copyable {
     }
 
     private func emptiest(_ head: UInt32) -> UInt32? {
-        var (best, page) = (head, head)
+        var best = head
+        var page = head
         while page != 0 {
-            if record(page).pointee.used < record(best).pointee.used { best = page }
+            if record(page).pointee.used < record(best).pointee.used {
+                best = page
+            }
             page = record(page).pointee.next
         }
         return best == 0 ? nil : best

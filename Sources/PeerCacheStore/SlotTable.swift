@@ -27,7 +27,9 @@ struct SlotTable: ~Copyable {
         origins = (table + watermarkCount * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
-    static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int { slots * watermarksPerSlot * 12 + slots / 8 }
+    static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int {
+        slots * watermarksPerSlot * 12 + slots / 8
+    }
 
     // MARK: Stored slots
 
@@ -44,7 +46,9 @@ struct SlotTable: ~Copyable {
     }
 
     mutating func adoptAllSlots() {
-        for word in 0..<slots.count / 64 { storedBits[word] = .max }
+        for word in 0..<slots.count / 64 {
+            storedBits[word] = .max
+        }
     }
 
     /// Releases a slot and resets its watermarks. The caller must already have removed its entries.
@@ -86,7 +90,9 @@ struct SlotTable: ~Copyable {
         var position = (slot - slots.lowerBound) << watermarkBits
         let end = position + (1 << watermarkBits)
         // Use a plain loop, because callers check all 16,384 slots, and a closure would take seconds in a debug build.
-        while position < end, clocks[position] == 0, origins[position] == 0 { position += 1 }
+        while position < end, clocks[position] == 0, origins[position] == 0 {
+            position += 1
+        }
         return position == end
     }
 

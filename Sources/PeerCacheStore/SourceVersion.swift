@@ -13,7 +13,9 @@ package enum SourceVersion {
 }
 
 extension ByteStore {
-    package func isVersioned(_ cache: CacheIndex) -> Bool { shared.caches.pointee.isVersioned(cache.value) }
+    package func isVersioned(_ cache: CacheIndex) -> Bool {
+        shared.caches.pointee.isVersioned(cache.value)
+    }
 
     /// Declares that the cache's values begin with a ``SourceVersion``. Call this before the first write.
     package func setVersioned(_ cache: CacheIndex) {
@@ -33,7 +35,9 @@ extension ByteStore {
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
     package func wouldAccept(_ id: KeyID, _ key: RawSpan, stamp: Stamp, version: UInt64) -> Bool {
         guard isStored(id.slot) else { return false }
-        guard let stored = entryInfoWithVersion(id, key) else { return latestKnownStamp(id, key) < stamp }
+        guard let stored = entryInfoWithVersion(id, key) else {
+            return latestKnownStamp(id, key) < stamp
+        }
         return version != stored.sourceVersion ? version > stored.sourceVersion : stamp > stored.stamp
     }
 }
@@ -47,7 +51,8 @@ extension Shard {
 
     /// Returns an entry's source version, or 0 if the cache is not versioned or the entry is a removal without a version.
     func sourceVersion(_ entry: EntryRef) -> UInt64 {
-        let tagBytes = Int(entry.tagCount) * ValueTags.tagBytes, range = tagBytes..<tagBytes + SourceVersion.bytes
+        let tagBytes = Int(entry.tagCount) * ValueTags.tagBytes
+        let range = tagBytes..<tagBytes + SourceVersion.bytes
         guard shared.caches.pointee.isVersioned(entry.cache), Int(entry.contentBytes) >= range.upperBound else { return 0 }
         return withUnsafeTemporaryAllocation(byteCount: SourceVersion.bytes, alignment: 8) { buffer in
             guard let start = buffer.baseAddress else { return 0 }
@@ -68,9 +73,12 @@ extension Shard {
         }
         guard found != 0, shared.caches.pointee.isVersioned(request.id.cache.value), let new = SourceVersion.read(request.value)
         else { return nil }
-        let (stored, storedStamp) = (sourceVersion(entries[found]), entries[found].stamp)
+        let stored = sourceVersion(entries[found])
+        let storedStamp = entries[found].stamp
         if new < stored {
-            if stamp > storedStamp, !isNewStamp { raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value) }
+            if stamp > storedStamp, !isNewStamp {
+                raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value)
+            }
             return .older
         }
         guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.watermark(request.id.cache.value) else { return nil }
@@ -80,4 +88,7 @@ extension Shard {
 }
 
 /// Whether a write's source version is older or newer than that of the stored entry.
-enum VersionComparison { case older, newer }
+enum VersionComparison {
+    case older
+    case newer
+}

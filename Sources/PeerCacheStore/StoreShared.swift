@@ -63,7 +63,9 @@ struct ShardAges: ~Copyable {
     init(shards: Int) {
         count = shards
         oldest = .allocate(capacity: shards)
-        for number in 0..<shards { (oldest + number).initialize(to: Atomic(0)) }
+        for number in 0..<shards {
+            (oldest + number).initialize(to: Atomic(0))
+        }
     }
 
     deinit {
@@ -71,12 +73,16 @@ struct ShardAges: ~Copyable {
         oldest.deallocate()
     }
 
-    static func charge(shards: Int) -> Int { MallocSize.charge(shards * MemoryLayout<Atomic<UInt64>>.stride) }
+    static func charge(shards: Int) -> Int {
+        MallocSize.charge(shards * MemoryLayout<Atomic<UInt64>>.stride)
+    }
 
     /// - Parameter victim: `nil` if the shard has no value.
     func publish(_ shard: Int, _ victim: Victim?) {
         let word = victim.map { UInt64($0.lastUse) | ($0.isReloadable ? 3 : 1) << 32 } ?? 0
-        if oldest[shard].load(ordering: .relaxed) != word { oldest[shard].store(word, ordering: .relaxed) }
+        if oldest[shard].load(ordering: .relaxed) != word {
+            oldest[shard].store(word, ordering: .relaxed)
+        }
     }
 
     /// Returns the next shard in round-robin order.
@@ -99,7 +105,10 @@ struct ShardAges: ~Copyable {
             let word = oldest[hand].load(ordering: .relaxed)
             guard hand != shard, word != 0 else { continue }
             let rank = (word >> 33, Tick(UInt32(truncatingIfNeeded: word)).distance(to: now))
-            if rank > bestRank { (best, bestRank) = (hand, rank) }
+            if rank > bestRank {
+                best = hand
+                bestRank = rank
+            }
         }
         return best
     }

@@ -5,7 +5,9 @@ package struct CacheIndex: Hashable, Sendable {
     /// The index, which is less than ``CacheTable/cachesMax``.
     package var value: UInt16
 
-    package init(_ value: UInt16) { self.value = value }
+    package init(_ value: UInt16) {
+        self.value = value
+    }
 }
 
 /// Locates a key by its cache and its 64-bit hash. The hash is keyed with the cache's secret. Lookups also compare the key's bytes.
@@ -49,7 +51,10 @@ package enum ReadResult: Hashable, Sendable {
 }
 
 /// Whether a caller wrote a value (`explicit`) or a loader produced it (`fill`). TinyLFU may reject a loaded value, but LRU never does.
-package enum WriteKind: Hashable, Sendable { case explicit, fill }
+package enum WriteKind: Hashable, Sendable {
+    case explicit
+    case fill
+}
 
 /// The outcome of a write or a removal in the store.
 package enum WriteResult: Hashable, Sendable {
@@ -79,13 +84,20 @@ package enum StoreError: Error, Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .limitTooSmall(let bytes, let minimum): "memory limit is \(bytes) bytes; the smallest allowed is \(minimum) bytes"
-        case .invalidShards(let count, let max): "shard count is \(count); this memory limit requires a power of two in 1...\(max)"
-        case .tooManyCaches(let max): "too many caches: a store registers at most \(max)"
-        case .tooManyQuotas(let max): "too many quotas: at most \(max) caches can have a quota"
-        case .cacheNameTooLong(let bytes, let max): "cache name has \(bytes) bytes of UTF-8; the maximum is \(max)"
-        case .noMemory(let bytes): "failed to allocate \(bytes) bytes of memory or address space"
-        case .noRoom(let bytes, let limit): "no room for \(bytes) bytes within the memory limit of \(limit) bytes"
+        case .limitTooSmall(let bytes, let minimum):
+            "memory limit is \(bytes) bytes; the smallest allowed is \(minimum) bytes"
+        case .invalidShards(let count, let max):
+            "shard count is \(count); this memory limit requires a power of two in 1...\(max)"
+        case .tooManyCaches(let max):
+            "too many caches: a store registers at most \(max)"
+        case .tooManyQuotas(let max):
+            "too many quotas: at most \(max) caches can have a quota"
+        case .cacheNameTooLong(let bytes, let max):
+            "cache name has \(bytes) bytes of UTF-8; the maximum is \(max)"
+        case .noMemory(let bytes):
+            "failed to allocate \(bytes) bytes of memory or address space"
+        case .noRoom(let bytes, let limit):
+            "no room for \(bytes) bytes within the memory limit of \(limit) bytes"
         }
     }
 }

@@ -6,7 +6,10 @@ package struct TagRemovalRecord: Hashable, Sendable {
     package var tag: HashedTag
     package var clock: UInt64
 
-    package init(tag: HashedTag, clock: UInt64) { (self.tag, self.clock) = (tag, clock) }
+    package init(tag: HashedTag, clock: UInt64) {
+        self.tag = tag
+        self.clock = clock
+    }
 }
 
 /// Records the recent tag removals of all caches in a store. Each removed tag of a cache has its own record, so lookups are exact.
@@ -23,7 +26,9 @@ package final class TagRemovalLog: Sendable {
         /// The upper half counts how often a new generation of records was started, and the lower half counts the changes.
         package let rawValue: UInt64
 
-        package init(rawValue: UInt64) { self.rawValue = rawValue }
+        package init(rawValue: UInt64) {
+            self.rawValue = rawValue
+        }
 
         fileprivate var rotations: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 32) }
     }
@@ -38,9 +43,11 @@ package final class TagRemovalLog: Sendable {
     }
 
     private struct State {
-        var current = TagRemovalTable(), previous = TagRemovalTable()
+        var current = TagRemovalTable()
+        var previous = TagRemovalTable()
         var caches: [CacheIndex: CacheClocks] = [:]
-        var rotations: UInt32 = 0, changes: UInt32 = 0
+        var rotations: UInt32 = 0
+        var changes: UInt32 = 0
     }
 
     private let state = Lock(State())
@@ -75,7 +82,9 @@ package final class TagRemovalLog: Sendable {
         guard !tags.isEmpty, version.rawValue != 0 else { return false }
         return state.withLock { state in
             guard let clocks = state.caches[cache], clock <= clocks.latest else { return false }
-            if assumeDiscardedMatch, clock <= clocks.discarded { return true }
+            if assumeDiscardedMatch, clock <= clocks.discarded {
+                return true
+            }
             return ValueTags.contains(tags) { tag in
                 tag == .wildcard || state.current.removes(tag, in: cache, clock: clock)
                     || state.previous.removes(tag, in: cache, clock: clock)
@@ -91,7 +100,9 @@ package final class TagRemovalLog: Sendable {
     }
 
     /// Whether the log still has every record that was added after version `earlier`.
-    package func isComplete(since earlier: Version) -> Bool { version.rotations &- earlier.rotations < 2 }
+    package func isComplete(since earlier: Version) -> Bool {
+        version.rotations &- earlier.rotations < 2
+    }
 
     /// The clock of the latest removal in a cache, or 0 if there was none.
     package func latestClock(in cache: CacheIndex) -> UInt64 {
@@ -99,13 +110,19 @@ package final class TagRemovalLog: Sendable {
     }
 
     /// The highest clock among a cache's discarded removal records, or 0 if none was discarded.
-    package func discardedClock(in cache: CacheIndex) -> UInt64 { state.withLock { $0.caches[cache]?.discarded ?? 0 } }
+    package func discardedClock(in cache: CacheIndex) -> UInt64 {
+        state.withLock { $0.caches[cache]?.discarded ?? 0 }
+    }
 
     /// Returns the records whose clock is at or above `since`, grouped by cache.
     package func records(since: UInt64) -> [CacheIndex: [TagRemovalRecord]] {
         var records: [CacheIndex: [TagRemovalRecord]] = [:]
         for table in state.withLock({ [$0.previous, $0.current] }) {
-            table.forEach { cache, record in if record.clock >= since { records[cache, default: []].append(record) } }
+            table.forEach { cache, record in
+                if record.clock >= since {
+                    records[cache, default: []].append(record)
+                }
+            }
         }
         return records
     }
@@ -123,7 +140,9 @@ package final class TagRemovalLog: Sendable {
     /// Adds a record. Returns false if the current generation is full.
     func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
         state.withLock { state in
-            if state.previous.contains(record, in: cache) || state.current.contains(record, in: cache) { return true }
+            if state.previous.contains(record, in: cache) || state.current.contains(record, in: cache) {
+                return true
+            }
             guard state.current.insert(record, in: cache) else { return false }
             state.caches[cache, default: CacheClocks()].latest = max(state.caches[cache]?.latest ?? 0, record.clock)
             publish(&state)
@@ -140,20 +159,24 @@ package final class TagRemovalLog: Sendable {
     /// Discards the previous generation, which must have been swept. A new, empty generation takes over the discarded one's size.
     func rotate() {
         var discarded: [CacheIndex: UInt64] = [:]
-        let previous = state.withLock(\.previous), next = TagRemovalTable(slotCount: previous.slotCount)
+        let previous = state.withLock(\.previous)
+        let next = TagRemovalTable(slotCount: previous.slotCount)
         previous.forEach { cache, record in discarded[cache] = max(discarded[cache] ?? 0, record.clock) }
         state.withLock { state in
             for (cache, clock) in discarded {
                 state.caches[cache, default: CacheClocks()].discarded = max(state.caches[cache]?.discarded ?? 0, clock)
             }
-            (state.previous, state.current) = (state.current, next)
+            state.previous = state.current
+            state.current = next
             state.rotations &+= 1
             publish(&state)
         }
     }
 
     /// Whether the store has already dropped all of a cache's tagged values that were written at or before `clock`.
-    func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool { state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock }
+    func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool {
+        state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock
+    }
 
     func recordDroppedAll(in cache: CacheIndex, through clock: UInt64) {
         state.withLock { $0.caches[cache, default: CacheClocks()].dropped = max($0.caches[cache]?.dropped ?? 0, clock) }
@@ -196,11 +219,15 @@ struct TagRemovalTable: Sendable {
     private var count = 0
 
     /// - Parameter slotCount: Zero or a power of two. At most half of the slots are used, so every probe ends at an empty slot.
-    init(slotCount: Int = 0) { slots = Array(repeating: Slot(), count: slotCount) }
+    init(slotCount: Int = 0) {
+        slots = Array(repeating: Slot(), count: slotCount)
+    }
 
     var slotCount: Int { slots.count }
 
-    static func charge(slotCount: Int) -> Int { slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes) }
+    static func charge(slotCount: Int) -> Int {
+        slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes)
+    }
 
     func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
         count > 0 && slots[probe(tag) { $0.cache == cache && $0.clock >= clock && $0.tag.matches(tag) }].clock != 0
@@ -224,14 +251,18 @@ struct TagRemovalTable: Sendable {
     }
 
     func forEach(_ body: (CacheIndex, TagRemovalRecord) -> Void) {
-        for slot in slots where slot.clock != 0 { body(slot.cache, TagRemovalRecord(tag: slot.tag, clock: slot.clock)) }
+        for slot in slots where slot.clock != 0 {
+            body(slot.cache, TagRemovalRecord(tag: slot.tag, clock: slot.clock))
+        }
     }
 
     /// Returns the index of the first matching slot in the tag's probe sequence, or of the empty slot that ends the sequence.
     private func probe(_ tag: HashedTag, matching isMatch: (Slot) -> Bool) -> Int {
         let mask = slots.count - 1
         var index = Int(truncatingIfNeeded: (UInt64(tag.lowerHalf) &* 0x9E37_79B9_7F4A_7C15) >> 32) & mask
-        while slots[index].clock != 0, !isMatch(slots[index]) { index = (index + 1) & mask }
+        while slots[index].clock != 0, !isMatch(slots[index]) {
+            index = (index + 1) & mask
+        }
         return index
     }
 }

@@ -64,30 +64,46 @@ package struct TimerWheel {
         let head = heads[list]
         entries[handle].timerNext = head
         entries[handle].timerPrevious = Self.marker | UInt32(list)
-        if head != 0 { entries[head].timerPrevious = handle }
+        if head != 0 {
+            entries[head].timerPrevious = handle
+        }
         heads[list] = handle
-        if list < Self.draining { occupied[list / 64] |= 1 << UInt64(list % 64) }
+        if list < Self.draining {
+            occupied[list / 64] |= 1 << UInt64(list % 64)
+        }
     }
 
     /// Removes an entry, which must be in the wheel.
     package mutating func remove(_ handle: UInt32, _ entries: EntryMemory) {
-        let (next, previous) = (entries[handle].timerNext, entries[handle].timerPrevious)
-        if next != 0 { entries[next].timerPrevious = previous }
+        let next = entries[handle].timerNext
+        let previous = entries[handle].timerPrevious
+        if next != 0 {
+            entries[next].timerPrevious = previous
+        }
         if previous & Self.marker == 0 {
             entries[previous].timerNext = next
         } else {
             let list = Int(previous & ~Self.marker)
             heads[list] = next
-            if next == 0, list < Self.draining { occupied[list / 64] &= ~(1 << UInt64(list % 64)) }
+            if next == 0, list < Self.draining {
+                occupied[list / 64] &= ~(1 << UInt64(list % 64))
+            }
         }
         count -= 1
     }
 
     /// Updates the neighbours' links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: EntryMemory) {
-        let (next, previous) = (entries[handle].timerNext, entries[handle].timerPrevious)
-        if next != 0 { entries[next].timerPrevious = handle }
-        if previous & Self.marker == 0 { entries[previous].timerNext = handle } else { heads[Int(previous & ~Self.marker)] = handle }
+        let next = entries[handle].timerNext
+        let previous = entries[handle].timerPrevious
+        if next != 0 {
+            entries[next].timerPrevious = handle
+        }
+        if previous & Self.marker == 0 {
+            entries[previous].timerNext = handle
+        } else {
+            heads[Int(previous & ~Self.marker)] = handle
+        }
     }
 
     // MARK: Advancing time
@@ -103,7 +119,9 @@ package struct TimerWheel {
     /// - Parameter scansLeft: The number of entries that may still be examined. It is decremented for each one.
     package mutating func next(now: Tick, scansLeft: inout Int, _ entries: EntryMemory) -> PollResult {
         guard count > 0 else {
-            (current, target, isScanning) = (now.value, now.value, false)
+            current = now.value
+            target = now.value
+            isScanning = false
             return .nothing
         }
         while true {
@@ -113,7 +131,9 @@ package struct TimerWheel {
                 let handle = heads[Self.draining]
                 remove(handle, entries)
                 let expiry = entries[handle].expiry
-                if Int32(bitPattern: target &- expiry) >= 0 { return .due(handle) }
+                if Int32(bitPattern: target &- expiry) >= 0 {
+                    return .due(handle)
+                }
                 place(handle, expiry, entries)
                 count += 1
             }
@@ -165,21 +185,27 @@ package struct TimerWheel {
         }
         unvisited = 0
         let first = current >> UInt32(6 * level)
-        for step in 0..<steps { unvisited |= 1 << UInt64((first &+ step &+ 1) & (size - 1)) }
+        for step in 0..<steps {
+            unvisited |= 1 << UInt64((first &+ step &+ 1) & (size - 1))
+        }
     }
 
     /// Returns a description of the first inconsistency, or `nil` if there is none. This is for tests.
     package func check(_ entries: EntryMemory) -> String? {
         var seen = 0
         for list in 0..<Self.listCount {
-            var (handle, previous) = (heads[list], Self.marker | UInt32(list))
+            var handle = heads[list]
+            var previous = Self.marker | UInt32(list)
             if list < Self.draining, (handle != 0) != (occupied[list / 64] >> UInt64(list % 64) & 1 == 1) {
                 return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {
-                if entries[handle].timerPrevious != previous { return "timer list \(list) is not linked at \(handle)" }
+                if entries[handle].timerPrevious != previous {
+                    return "timer list \(list) is not linked at \(handle)"
+                }
                 seen += 1
-                (previous, handle) = (handle, entries[handle].timerNext)
+                previous = handle
+                handle = entries[handle].timerNext
             }
         }
         return seen == count ? nil : "the wheel has \(seen) entries instead of \(count)"

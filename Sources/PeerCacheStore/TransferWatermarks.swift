@@ -13,11 +13,15 @@ struct TransferWatermarks: Sendable {
         /// The keys that were dropped during the transfer. Each key is identified by the upper half of its hash.
         var dropped: [(hash: UInt32, stamp: Stamp)] = []
 
-        func watermark(_ bucket: BucketIndex) -> Stamp { stamps.isEmpty ? .zero : stamps[bucket.index % BucketIndex.perSlot] }
+        func watermark(_ bucket: BucketIndex) -> Stamp {
+            stamps.isEmpty ? .zero : stamps[bucket.index % BucketIndex.perSlot]
+        }
 
         mutating func raise(_ bucket: BucketIndex, to stamp: Stamp) {
             guard stamp > watermark(bucket) else { return }
-            if stamps.isEmpty { stamps = [Stamp](repeating: .zero, count: BucketIndex.perSlot) }
+            if stamps.isEmpty {
+                stamps = [Stamp](repeating: .zero, count: BucketIndex.perSlot)
+            }
             stamps[bucket.index % BucketIndex.perSlot] = stamp
         }
     }
@@ -35,14 +39,20 @@ struct TransferWatermarks: Sendable {
     }
 
     mutating func end(_ slot: Int, where shouldRemove: (UInt16) -> Bool) {
-        if slots.isEmpty { return }
+        if slots.isEmpty {
+            return
+        }
         slots[slot]?.removeAll { shouldRemove($0.cache) }
-        if slots[slot]?.isEmpty == true { slots[slot] = nil }
+        if slots[slot]?.isEmpty == true {
+            slots[slot] = nil
+        }
     }
 
     /// Returns the watermark of a key, or `nil` if its cache is not being transferred into the slot.
     @inline(__always)
-    func watermark(_ id: KeyID) -> Stamp? { slots.isEmpty ? nil : watermarkDuringTransfer(id) }
+    func watermark(_ id: KeyID) -> Stamp? {
+        slots.isEmpty ? nil : watermarkDuringTransfer(id)
+    }
 
     private func watermarkDuringTransfer(_ id: KeyID) -> Stamp? {
         guard let transfer = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
@@ -59,14 +69,18 @@ struct TransferWatermarks: Sendable {
 
     /// - Parameter watermark: Returns the sending peer's watermark for a cache.
     mutating func raise(_ bucket: BucketIndex, to watermark: (_ cache: UInt16) -> Stamp) {
-        if slots.isEmpty { return }
+        if slots.isEmpty {
+            return
+        }
         for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {
             slots[bucket.slot]?[index].raise(bucket, to: watermark(transfer.cache))
         }
     }
 
     mutating func raise(hash: UInt32, of cache: UInt16, to stamp: Stamp) {
-        if slots.isEmpty { return }
+        if slots.isEmpty {
+            return
+        }
         let slot = Self.bucket(of: hash).slot
         guard let index = slots[slot]?.firstIndex(where: { $0.cache == cache }), var transfer = slots[slot]?[index] else { return }
         transfer.dropped.insert((hash, stamp), at: transfer.dropped.count { $0.stamp > stamp })
@@ -77,5 +91,7 @@ struct TransferWatermarks: Sendable {
         slots[slot]?[index] = transfer
     }
 
-    private static func bucket(of hash: UInt32) -> BucketIndex { BucketIndex(hash: UInt64(hash) << 32) }
+    private static func bucket(of hash: UInt32) -> BucketIndex {
+        BucketIndex(hash: UInt64(hash) << 32)
+    }
 }

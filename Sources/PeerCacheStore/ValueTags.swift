@@ -2,7 +2,9 @@
 package struct HashedTag: Hashable, Comparable, Sendable {
     package let rawValue: UInt64
 
-    package init(rawValue: UInt64) { self.rawValue = rawValue }
+    package init(rawValue: UInt64) {
+        self.rawValue = rawValue
+    }
 
     /// Stands in for a list of tags that is too long to store. It matches every tag, so any tag removal in the cache removes the value.
     package static let wildcard = HashedTag(rawValue: .max)
@@ -14,9 +16,13 @@ package struct HashedTag: Hashable, Comparable, Sendable {
     package var isTruncated: Bool { rawValue >> 32 == 0 }
 
     /// Whether two tags have the same name. If either tag is truncated, only the lower halves of the hashes are compared.
-    package func matches(_ other: HashedTag) -> Bool { self == other || (isTruncated || other.isTruncated) && lowerHalf == other.lowerHalf }
+    package func matches(_ other: HashedTag) -> Bool {
+        self == other || (isTruncated || other.isTruncated) && lowerHalf == other.lowerHalf
+    }
 
-    package static func < (left: HashedTag, right: HashedTag) -> Bool { left.rawValue < right.rawValue }
+    package static func < (left: HashedTag, right: HashedTag) -> Bool {
+        left.rawValue < right.rawValue
+    }
 }
 
 /// The encoded tags of a value, for storing and sending. Each tag takes eight little-endian bytes, and the tags are in ascending order.
@@ -32,12 +38,16 @@ package struct ValueTags: Hashable, Sendable {
 
     package let bytes: [UInt8]
 
-    private init() { bytes = [] }
+    private init() {
+        bytes = []
+    }
 
     /// Creates a list without duplicates. The result is ``tooMany`` if there are more than ``countMax`` distinct tags.
     package init(_ tags: some Sequence<HashedTag>) {
         var sorted = Set(tags).sorted()
-        if sorted.count > Self.countMax { sorted = [.wildcard] }
+        if sorted.count > Self.countMax {
+            sorted = [.wildcard]
+        }
         if let last = sorted.last {
             sorted += repeatElement(last, count: Self.length(ofCode: Self.code(forLength: sorted.count)) - sorted.count)
         }
@@ -56,7 +66,9 @@ package struct ValueTags: Hashable, Sendable {
         var tags: [HashedTag] = []
         _ = bytes.withUnsafeBytes { bytes in
             Self.contains(bytes) { tag in
-                if tag != tags.last { tags.append(tag) }
+                if tag != tags.last {
+                    tags.append(tag)
+                }
                 return false
             }
         }
@@ -84,13 +96,17 @@ package struct ValueTags: Hashable, Sendable {
 
     /// Decodes a four-bit length code. The result is the number of tags in the list, including its padding.
     @inline(__always)
-    static func length(ofCode code: UInt32) -> Int { code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1)) }
+    static func length(ofCode code: UInt32) -> Int {
+        code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1))
+    }
 
     /// Returns the four-bit code of the shortest supported length that can hold `length` tags. If none can, returns the highest code.
     @inline(__always)
     static func code(forLength length: Int) -> UInt32 {
         var code: UInt32 = 0
-        while code < 15, Self.length(ofCode: code) < length { code &+= 1 }
+        while code < 15, Self.length(ofCode: code) < length {
+            code &+= 1
+        }
         return code
     }
 }
@@ -106,5 +122,7 @@ extension EntryInfo {
     }
 
     /// Returns the range of the value within the entry's content. If `withTags` is set, the range also covers the tags before the value.
-    func range(withTags: Bool) -> Range<Int> { (withTags ? 0 : tagBytes)..<tagBytes + valueBytes }
+    func range(withTags: Bool) -> Range<Int> {
+        (withTags ? 0 : tagBytes)..<tagBytes + valueBytes
+    }
 }

@@ -9,6 +9,7 @@ struct WriteRequest {
         /// The loader found no value.
         case absence(ttl: Duration)
     }
+
     var id: KeyID
     var key: UnsafeRawBufferPointer
     var content: Content
@@ -22,22 +23,38 @@ struct WriteRequest {
 
     var value: UnsafeRawBufferPointer {
         switch content {
-        case .value(let bytes, _, _), .tombstone(let bytes, _): bytes
-        case .absence: UnsafeRawBufferPointer(start: nil, count: 0)
+        case .value(let bytes, _, _), .tombstone(let bytes, _):
+            bytes
+        case .absence:
+            UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
+
     @inline(__always)
     var contentBytes: Int { value.count &+ tags.count }
+
     /// The entry's length field. It holds the length of the content and a four-bit code for the number of tags.
     var length: UInt32 {
-        if case .absence = content { return EntryRef.absence }
+        if case .absence = content {
+            return EntryRef.absence
+        }
         return UInt32(truncatingIfNeeded: contentBytes) | ValueTags.code(forLength: tags.count / ValueTags.tagBytes) &<< 27
     }
-    var isTombstone: Bool { if case .tombstone = content { true } else { false } }
+
+    var isTombstone: Bool {
+        if case .tombstone = content {
+            true
+        } else {
+            false
+        }
+    }
+
     var isExplicit: Bool {
         switch content {
-        case .value(_, _, .fill), .absence: false
-        case .value, .tombstone: true
+        case .value(_, _, .fill), .absence:
+            false
+        case .value, .tombstone:
+            true
         }
     }
 
@@ -48,14 +65,22 @@ struct WriteRequest {
     @inline(__always)
     var layout: ChunkLayout { ChunkLayout(keyBytes: key.count, contentBytes: contentBytes) }
 
-    enum Expiry { case expired, never, until(Tick) }
+    enum Expiry {
+        case expired
+        case never
+        case until(Tick)
+    }
 
     func expiry(_ stamp: Stamp) -> Expiry {
         switch content {
-        case .value(_, nil, _): .never
-        case .value(_, let ttl?, _): Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now).map { .until($0) } ?? .expired
-        case .absence(let ttl): Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
-        case .tombstone(_, let keepUntil): now.isAtOrAfter(keepUntil) ? .expired : .until(keepUntil)
+        case .value(_, nil, _):
+            .never
+        case .value(_, let ttl?, _):
+            Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now).map { .until($0) } ?? .expired
+        case .absence(let ttl):
+            Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
+        case .tombstone(_, let keepUntil):
+            now.isAtOrAfter(keepUntil) ? .expired : .until(keepUntil)
         }
     }
 }

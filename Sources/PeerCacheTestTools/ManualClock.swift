@@ -11,16 +11,20 @@ public final class ManualClock: Sendable {
         let number: Int
         let call: @Sendable () -> Bool
     }
+
     private struct State {
         var nanoseconds: Int64 = 0
         var wallMilliseconds: UInt64
         var watchers: [Watcher] = []
         var lastWatcherID = 0
     }
+
     private let state: Lock<State>
 
     /// Creates a clock whose wall-clock time starts at `wallMilliseconds`, in milliseconds since 1970.
-    public init(wallMilliseconds: UInt64 = 1_700_000_000_000) { state = Lock(State(wallMilliseconds: wallMilliseconds)) }
+    public init(wallMilliseconds: UInt64 = 1_700_000_000_000) {
+        state = Lock(State(wallMilliseconds: wallMilliseconds))
+    }
 
     /// The monotonic time, in nanoseconds since the clock was created.
     public var nanoseconds: Int64 { state.withLock { $0.nanoseconds } }
@@ -32,7 +36,9 @@ public final class ManualClock: Sendable {
     /// When this method returns, the peers that use this clock have dropped their expired entries.
     public func advance(by duration: Duration) {
         var left = duration.nanosecondsSaturating
-        while left > 0, move(by: min(left, Self.stepMax)) { left -= Self.stepMax }
+        while left > 0, move(by: min(left, Self.stepMax)) {
+            left -= Self.stepMax
+        }
     }
 
     /// Long advances are split into steps of one year, because a store cannot compare timestamps that are more than four years apart.
@@ -50,12 +56,16 @@ public final class ManualClock: Sendable {
         guard let watchers else { return false }
         // Call the watchers outside the lock, because they read the clock.
         let finished = watchers.filter { !$0.call() }.map(\.number)
-        if !finished.isEmpty { state.withLock { $0.watchers.removeAll { finished.contains($0.number) } } }
+        if !finished.isEmpty {
+            state.withLock { $0.watchers.removeAll { finished.contains($0.number) } }
+        }
         return true
     }
 
     /// Moves only the wall clock, either forwards or backwards.
-    public func setWallClock(milliseconds: UInt64) { state.withLock { $0.wallMilliseconds = milliseconds } }
+    public func setWallClock(milliseconds: UInt64) {
+        state.withLock { $0.wallMilliseconds = milliseconds }
+    }
 
     /// Calls `watcher` after every advance of the clock, until it returns false.
     package func watch(_ watcher: @escaping @Sendable () -> Bool) {

@@ -3,7 +3,9 @@ public struct SeededRandom: RandomNumberGenerator, Sendable {
     private var state: UInt64
 
     /// Creates a generator. The same seed produces the same numbers on every machine.
-    public init(seed: UInt64) { state = seed }
+    public init(seed: UInt64) {
+        state = seed
+    }
 
     /// Returns the next 64 random bits in O(1) time.
     public mutating func next() -> UInt64 {

@@ -21,11 +21,15 @@ extension CachePeer {
     /// - Returns: The number of entries that were checked.
     /// - Throws: ``StaleValuesError``, the error of a loader, or `.invalidConfiguration` if this peer is an observer.
     @discardableResult
-    public func checkCachedValues() async throws -> Int { try await Self.checkCachedValues(on: [self]) }
+    public func checkCachedValues() async throws -> Int {
+        try await Self.checkCachedValues(on: [self])
+    }
 
     fileprivate static func checkCachedValues(on peers: [CachePeer]) async throws -> Int {
         let (checked, stale) = try await findStaleValues(on: peers)
-        guard stale.isEmpty else { throw StaleValuesError(values: stale) }
+        guard stale.isEmpty else {
+            throw StaleValuesError(values: stale)
+        }
         return checked
     }
 }

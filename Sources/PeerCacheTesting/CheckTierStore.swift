@@ -37,7 +37,11 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         return TierEntry(key: names.entry(key), value: record.bytes, lifetime: .seconds(60))
     }
 
-    private func expect(_ isTrue: Bool, _ problem: String) throws { if !isTrue { throw TierStoreProblem(description: problem) } }
+    private func expect(_ isTrue: Bool, _ problem: String) throws {
+        if !isTrue {
+            throw TierStoreProblem(description: problem)
+        }
+    }
 
     private func write(_ entry: TierEntry, isStored: Bool, _ situation: String) async throws {
         let results = try await store.write([entry])
@@ -50,14 +54,16 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
     }
 
     func connecting() async throws {
-        let first = try await store.connect(), second = try await store.connect()
+        let first = try await store.connect()
+        let second = try await store.connect()
         try expect(!first.isEmpty, "connect() must return a non-empty name")
         try expect(first == second, "connect() must return the same name unless writes were lost; it returned \(first) and \(second)")
     }
 
     func missingKeys() async throws {
         try await expect(nil, at: [1], "for a key that was never written")
-        let (values, results) = (try await store.read([]), try await store.write([]))
+        let values = try await store.read([])
+        let results = try await store.write([])
         try expect(values.isEmpty && results.isEmpty, "read(_:) and write(_:) must return an empty array for empty input")
     }
 
@@ -83,7 +89,8 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         ]
         for (index, (older, newer)) in zip(versions, versions.dropFirst()).enumerated() {
             let key = [3, UInt8(index)]
-            let first = entry(key, older.0, [1], origin: older.1), second = entry(key, newer.0, [2], origin: newer.1)
+            let first = entry(key, older.0, [1], origin: older.1)
+            let second = entry(key, newer.0, [2], origin: newer.1)
             try await write(second, isStored: true, "a new key")
             try await write(first, isStored: false, "version \(first.version) when \(second.version) is stored")
             try await expect(second, at: key, "after an older write, which must not replace the newer one")
@@ -104,7 +111,8 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         let values = try await store.read(keys)
         try expect(
             values == [entries[7].value, nil, entries[199].value, entries[7].value] + entries.map(\.value),
-            "read(_:) must return values in the order of the keys, including duplicate keys")
+            "read(_:) must return values in the order of the keys, including duplicate keys"
+        )
         let mixed = try await store.write([entry([5, 0], 4, [9]), entry([5, 1], 6, [9]), entry([5, 2], 4, [9])])
         try expect(mixed == [false, true, false], "write(_:) must accept or reject each entry independently; it returned \(mixed)")
     }
@@ -114,7 +122,9 @@ private struct TierStoreCheck<Store: TierStore>: Sendable {
         for round in 0..<8 {
             let key = [7, UInt8(round)]
             try await withThrowingTaskGroup(of: Void.self) { group in
-                for time in (1...24).shuffled() { group.addTask { _ = try await store.write([entry(key, UInt64(time), [UInt8(time)])]) } }
+                for time in (1...24).shuffled() {
+                    group.addTask { _ = try await store.write([entry(key, UInt64(time), [UInt8(time)])]) }
+                }
                 try await group.waitForAll()
             }
             let rule = "with the highest version after 24 concurrent writes; the comparison and the write must be atomic"

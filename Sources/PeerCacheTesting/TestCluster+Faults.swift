@@ -12,13 +12,18 @@ extension TestCluster {
     }
 
     /// Stops a peer gracefully, as a deploy does, so that it hands off its keys first.
-    public func stop(_ peer: CachePeer) async throws { try await remove(peer) { await $0.stop() } }
+    public func stop(_ peer: CachePeer) async throws {
+        try await remove(peer) { await $0.stop() }
+    }
 
     /// Kills a peer as `kill -9` does. The peer's connections break, and any value that no other peer stores is lost.
-    public func kill(_ peer: CachePeer) async throws { try await remove(peer) { await $0.kill() } }
+    public func kill(_ peer: CachePeer) async throws {
+        try await remove(peer) { await $0.kill() }
+    }
 
     private func remove(_ peer: CachePeer, _ end: (TestMember) async -> Void) async throws {
-        let member = try member(peer), id = peer.id
+        let member = try member(peer)
+        let id = peer.id
         state.withLock { state in
             state.members.removeAll { $0 === member }
             state.removedIDs.insert(id)
@@ -29,7 +34,9 @@ extension TestCluster {
 
     /// Pauses a peer, to simulate a stopped process or a suspended machine. The peer stops responding, but its connections stay open. The
     /// other peers declare it dead after a few seconds. Calls to the paused peer's caches wait as well.
-    public func pause(_ peer: CachePeer) async throws { try await member(peer).pause() }
+    public func pause(_ peer: CachePeer) async throws {
+        try await member(peer).pause()
+    }
 
     /// Resumes a paused peer.
     public func resume(_ peer: CachePeer) async throws {
@@ -42,7 +49,9 @@ extension TestCluster {
         let isolated = try peers.map(member)
         state.withLock { state in
             state.lastPartitionID += 1
-            for member in isolated { state.partitions[ObjectIdentifier(member)] = state.lastPartitionID }
+            for member in isolated {
+                state.partitions[ObjectIdentifier(member)] = state.lastPartitionID
+            }
         }
         applyPartitions()
         try await settle()

@@ -36,17 +36,23 @@ public struct TestClusterError: Error, Sendable, CustomStringConvertible {
 ///   - body: The test code. The peers stop when it returns.
 /// - Throws: Any error from `body`, ``TestClusterError``, or `PeerCacheError` for an invalid configuration.
 public func withTestCluster<Result: Sendable>(
-    _ count: Int = 3, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
-    prepare: @escaping @Sendable (CachePeer) -> Void = { _ in }, _ body: (TestCluster) async throws -> Result
+    _ count: Int = 3,
+    configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
+    prepare: @escaping @Sendable (CachePeer) -> Void = { _ in },
+    _ body: (TestCluster) async throws -> Result
 ) async throws -> Result {
-    guard 1...50 ~= count else { throw TestClusterError(description: "Cannot create a cluster of \(count) peers; use 1...50.") }
+    guard 1...50 ~= count else {
+        throw TestClusterError(description: "Cannot create a cluster of \(count) peers; use 1...50.")
+    }
     let cluster = TestCluster(configure, prepare)
     return try await withThrowingTaskGroup(of: Void.self) { group in
         defer { cluster.killAll() }
         group.addTask { await cluster.run() }
         // The first peer must be listening before the others can discover it.
         _ = try await cluster.add(1)
-        if count > 1 { _ = try await cluster.add(count - 1) }
+        if count > 1 {
+            _ = try await cluster.add(count - 1)
+        }
         try await cluster.settle()
         return try await body(cluster)
     }
@@ -74,12 +80,15 @@ public final class TestCluster: Sendable {
     let state = Lock(State())
     private let configure: @Sendable (inout CachePeerConfiguration) -> Void
     private let prepare: @Sendable (CachePeer) -> Void
-    private let newMembers: AsyncStream<TestMember>, newMembersContinuation: AsyncStream<TestMember>.Continuation
+    private let newMembers: AsyncStream<TestMember>
+    private let newMembersContinuation: AsyncStream<TestMember>.Continuation
 
     fileprivate init(
-        _ configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void, _ prepare: @escaping @Sendable (CachePeer) -> Void
+        _ configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void,
+        _ prepare: @escaping @Sendable (CachePeer) -> Void
     ) {
-        (self.configure, self.prepare) = (configure, prepare)
+        self.configure = configure
+        self.prepare = prepare
         (newMembers, newMembersContinuation) = AsyncStream.makeStream()
     }
 
@@ -93,13 +102,17 @@ public final class TestCluster: Sendable {
     /// Runs each peer in a child task until the cluster ends.
     fileprivate func run() async {
         await withDiscardingTaskGroup { group in
-            for await member in newMembers { group.addTask { await member.run() } }
+            for await member in newMembers {
+                group.addTask { await member.run() }
+            }
         }
     }
 
     fileprivate func killAll() {
         newMembersContinuation.finish()
-        for member in members { member.beginKill() }
+        for member in members {
+            member.beginKill()
+        }
     }
 
     /// Starts `count` new peers and waits until they are listening.
@@ -108,7 +121,9 @@ public final class TestCluster: Sendable {
         state.withLock { $0.members += added }
         // Apply the partitions before the new peers start discovery, and again once their addresses are known.
         applyPartitions()
-        for member in added { newMembersContinuation.yield(member) }
+        for member in added {
+            newMembersContinuation.yield(member)
+        }
         try await wait(for: "the new peers to listen") { added.allSatisfy(\.peer.hasStarted) }
         applyPartitions()
         return added
@@ -136,7 +151,8 @@ public final class TestCluster: Sendable {
         let clock = clock
         let clusterClock = ClusterClock(
             wall: { ClusterClock.wallMilliseconds &+ UInt64(clock.nanoseconds / 1_000_000) },
-            testClock: TestClock(isFrozen: false) { clock.nanoseconds })
+            testClock: TestClock(isFrozen: false) { clock.nanoseconds }
+        )
         do {
             let peer = try CachePeer(configuration: configuration, clock: clusterClock)
             prepare(peer)
@@ -151,7 +167,9 @@ public final class TestCluster: Sendable {
     private struct ClosureDiscovery: PeerDiscovery {
         let addresses: @Sendable () -> [String]
 
-        func peers() async throws -> [String] { addresses() }
+        func peers() async throws -> [String] {
+            addresses()
+        }
     }
 
     // MARK: Waiting
@@ -161,13 +179,19 @@ public final class TestCluster: Sendable {
     /// If a cache is registered while the peers are running, they fetch its values from each other. Until they finish, reads can take tens
     /// of milliseconds longer. Call this method first if that matters.
     /// - Throws: ``TestClusterError`` after 60 s, with the reasons why each peer is not ready.
-    public func settle() async throws { try await wait(for: "the peers to converge") { state.withLock(\.self).isSettled } }
+    public func settle() async throws {
+        try await wait(for: "the peers to converge") { state.withLock(\.self).isSettled }
+    }
 
     /// Waits for a condition. Outside the simulation this method polls, because no single signal covers the state of several peers.
     func wait(for expectation: String, _ condition: () -> Bool) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ 60_000_000_000
         while !condition() {
-            for member in members { if let failure = member.failure { throw failure } }
+            for member in members {
+                if let failure = member.failure {
+                    throw failure
+                }
+            }
             guard ClusterClock.monotonicNanoseconds < deadline else {
                 let states = members.map { "\($0.peer.address ?? $0.peer.id): \($0.peer.readiness.reasons)" }
                 throw TestClusterError(description: "Timed out after 60 s waiting for \(expectation). \(states.joined(separator: "; "))")
@@ -182,13 +206,17 @@ public final class TestCluster: Sendable {
 }
 
 extension TestCluster.State {
-    func partition(of member: TestMember) -> Int { partitions[ObjectIdentifier(member)] ?? 0 }
+    func partition(of member: TestMember) -> Int {
+        partitions[ObjectIdentifier(member)] ?? 0
+    }
 
     fileprivate var isSettled: Bool {
         let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, partition: partition(of: $0), view: $0.peer.membersPresent) }
         return running.allSatisfy { one in
             let isConsistent = running.allSatisfy { other in
-                if one.partition != other.partition { return !one.view.ids.contains(other.peer.id) }
+                if one.partition != other.partition {
+                    return !one.view.ids.contains(other.peer.id)
+                }
                 return (other.peer.isObserver || one.view.ids.contains(other.peer.id)) && one.view.digest == other.view.digest
             }
             return isConsistent && one.view.ids.isDisjoint(with: removedIDs) && one.peer.readiness.isReady

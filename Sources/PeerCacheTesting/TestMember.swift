@@ -18,7 +18,8 @@ final class TestMember: Sendable {
     let peer: CachePeer
     private let eventLoops: any EventLoopGroup
     private let services: ServiceGroup
-    private let killSignal: AsyncStream<Never>, killContinuation: AsyncStream<Never>.Continuation
+    private let killSignal: AsyncStream<Never>
+    private let killContinuation: AsyncStream<Never>.Continuation
     private let changes = ChangeSignal()
     private let state = Lock(State())
 
@@ -33,7 +34,11 @@ final class TestMember: Sendable {
     func run() async {
         let failure = await withTaskGroup(of: (any Error)?.self) { group in
             group.addTask {
-                do { try await self.services.run() } catch { return error }
+                do {
+                    try await self.services.run()
+                } catch {
+                    return error
+                }
                 return nil
             }
             group.addTask {
@@ -48,14 +53,19 @@ final class TestMember: Sendable {
             return failure
         }
         try? await eventLoops.shutdownGracefully()
-        state.withLock { ($0.hasEnded, $0.failure) = (true, failure) }
+        state.withLock {
+            $0.hasEnded = true
+            $0.failure = failure
+        }
         changes.notify()
     }
 
     /// The error with which the peer ended, or nil if it is still running.
     var failure: (any Error)? { state.withLock { $0.hasEnded ? $0.failure ?? CancellationError() : nil } }
 
-    private func waitForEnd() async { await changes.wait { state.withLock { $0.hasEnded } } }
+    private func waitForEnd() async {
+        await changes.wait { state.withLock { $0.hasEnded } }
+    }
 
     // MARK: Stopping
 
@@ -91,7 +101,9 @@ final class TestMember: Sendable {
             return true
         }
         guard isNew else { return }
-        if let loop = eventLoops as? any SimulatedEventLoop { return loop.setPaused(true) }
+        if let loop = eventLoops as? any SimulatedEventLoop {
+            return loop.setPaused(true)
+        }
         await withCheckedContinuation { continuation in
             eventLoops.next().execute {
                 continuation.resume()

@@ -9,20 +9,24 @@ package final class CacheTier: BackingStore {
     package let registeredAt: Stamp
 
     package init(_ tier: Tier, cache: String) {
-        (self.tier, keyFormat, registeredAt) = (
-            tier, TierKeyFormat(cluster: tier.cluster.name, cache: cache), tier.cluster.makeStamp(above: .zero)
-        )
+        self.tier = tier
+        keyFormat = TierKeyFormat(cluster: tier.cluster.name, cache: cache)
+        registeredAt = tier.cluster.makeStamp(above: .zero)
     }
 
     // MARK: Writes
 
-    package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool { true }
+    package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool {
+        true
+    }
 
     package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
         tier.state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp, isInProgress: true) }
     }
 
-    package func stored(_ key: OwnedKey) { tier.state.withLock { $0.outbox.stored(key) } }
+    package func stored(_ key: OwnedKey) {
+        tier.state.withLock { $0.outbox.stored(key) }
+    }
 
     package func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
         tier.enqueue(key, hash: hash, stamp)
@@ -31,7 +35,11 @@ package final class CacheTier: BackingStore {
 
     package func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { !$0.link.isUnavailable && $0.outbox.wait(for: key, next) }
-        if mustWait { tier.flush() } else { next() }
+        if mustWait {
+            tier.flush()
+        } else {
+            next()
+        }
     }
 
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
@@ -39,7 +47,11 @@ package final class CacheTier: BackingStore {
             state.outbox.clear(cache, upTo: stamp)
             return !state.link.isUnavailable && state.outbox.wait(for: cache, next)
         }
-        if mustWait { tier.flush() } else { next() }
+        if mustWait {
+            tier.flush()
+        } else {
+            next()
+        }
     }
 
     // MARK: Reads
@@ -96,7 +108,9 @@ extension Tier {
         }
         let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
         // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
-        if storedWatermark == nil || storedWatermark != expected.watermark { state.withLock { $0.nextWatermarkCheck = .min } }
+        if storedWatermark == nil || storedWatermark != expected.watermark {
+            state.withLock { $0.nextWatermarkCheck = .min }
+        }
         guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
         guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
         if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {

@@ -14,6 +14,7 @@ package final class RedisTierStore: TierBackend {
             writes.close()
         }
     }
+
     /// An error that explains why the server cannot be used. The next attempt to connect may still succeed.
     package struct ServerError: Error, CustomStringConvertible {
         package let description: String
@@ -29,10 +30,15 @@ package final class RedisTierStore: TierBackend {
 
     /// - Parameter valueBytesMax: The maximum size of a stored value. Larger values are treated as missing.
     package init(_ address: RedisAddress, group: any EventLoopGroup, valueBytesMax: Int, logger: Logger) {
-        (self.address, self.group, self.valueBytesMax, self.logger) = (address, group, valueBytesMax, logger)
+        self.address = address
+        self.group = group
+        self.valueBytesMax = valueBytesMax
+        self.logger = logger
     }
 
-    deinit { connections.withLock { $0 }?.close() }
+    deinit {
+        connections.withLock { $0 }?.close()
+    }
 
     // MARK: TierBackend
 
@@ -53,7 +59,9 @@ package final class RedisTierStore: TierBackend {
         }
     }
 
-    private func replace(with connections: Connections?) { self.connections.withLock { exchange(&$0, with: connections) }?.close() }
+    private func replace(with connections: Connections?) {
+        self.connections.withLock { exchange(&$0, with: connections) }?.close()
+    }
 
     private func connected() throws -> Connections {
         guard let connections = connections.withLock({ $0 }) else { throw ChannelError.ioOnClosedChannel }
@@ -63,9 +71,13 @@ package final class RedisTierStore: TierBackend {
     package func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
         var commands = RedisCommands()
         // Read at most one byte more than the limit. This is enough to detect an oversized value without transferring all of it.
-        for key in keys { commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8)) }
+        for key in keys {
+            commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8))
+        }
         return try await connected().reads.send(commands).map { reply in
-            guard case .bytes(let bytes) = reply else { throw Self.serverError(reply) }
+            guard case .bytes(let bytes) = reply else {
+                throw Self.serverError(reply)
+            }
             return bytes.isEmpty || bytes.count > valueBytesMax ? nil : bytes
         }
     }
@@ -76,15 +88,27 @@ package final class RedisTierStore: TierBackend {
         for entry in entries {
             let ttlMilliseconds = entry.lifetime.map { max(1, $0.nanosecondsSaturating / 1_000_000) } ?? 0
             commands.append(
-                Array("EVALSHA".utf8), connections.script, [UInt8(ascii: "1")], entry.key, entry.value, Array("\(ttlMilliseconds)".utf8))
+                Array("EVALSHA".utf8),
+                connections.script,
+                [UInt8(ascii: "1")],
+                entry.key,
+                entry.value,
+                Array("\(ttlMilliseconds)".utf8)
+            )
         }
         var hasRoom = true
         let results = try await connections.writes.send(commands).map { reply in
-            guard case .integer(let code) = reply else { throw Self.serverError(reply) }
-            if code == 2 { hasRoom = false }
+            guard case .integer(let code) = reply else {
+                throw Self.serverError(reply)
+            }
+            if code == 2 {
+                hasRoom = false
+            }
             return code != 0
         }
-        if !hasRoom { warnOfFullServer() }
+        if !hasRoom {
+            warnOfFullServer()
+        }
         return results
     }
 
@@ -102,7 +126,11 @@ package final class RedisTierStore: TierBackend {
             var commands = RedisCommands()
             // `AUTH` must come first. Otherwise some servers do not report that it failed.
             if let password = address.password {
-                if let user = address.user { commands.append("AUTH", user, password) } else { commands.append("AUTH", password) }
+                if let user = address.user {
+                    commands.append("AUTH", user, password)
+                } else {
+                    commands.append("AUTH", password)
+                }
             }
             let authCount = commands.count
             commands.append("INFO", "server")
@@ -112,7 +140,9 @@ package final class RedisTierStore: TierBackend {
             commands.append("DEL", "peercache:1:")
             commands.append("SCRIPT", "LOAD", Self.script)
             let replies = try await connection.send(commands)
-            if let error = replies.prefix(authCount).first(where: \.isError) { throw Self.serverError(error) }
+            if let error = replies.prefix(authCount).first(where: \.isError) {
+                throw Self.serverError(error)
+            }
             let rest = replies.dropFirst(authCount)
             var info = try Self.info(rest.prefix(2))
             if Self.isCluster(info) {
@@ -121,8 +151,12 @@ package final class RedisTierStore: TierBackend {
                 info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
             }
             let datasetID = try Self.datasetID(info)
-            if let error = rest.dropFirst(2).first(where: \.isError) { throw Self.serverError(error) }
-            guard case .bytes(let script)? = rest.last else { throw Self.serverError(.null) }
+            if let error = rest.dropFirst(2).first(where: \.isError) {
+                throw Self.serverError(error)
+            }
+            guard case .bytes(let script)? = rest.last else {
+                throw Self.serverError(.null)
+            }
             return Opened(connection: connection, datasetID: datasetID, script: script)
         } catch {
             connection.close()
@@ -133,7 +167,9 @@ package final class RedisTierStore: TierBackend {
     package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
         var info: [Substring: Substring] = [:]
         for reply in replies {
-            guard case .bytes(let bytes) = reply else { throw serverError(reply) }
+            guard case .bytes(let bytes) = reply else {
+                throw serverError(reply)
+            }
             for line in String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline) {
                 guard let colon = line.firstIndex(of: ":") else { continue }
                 info[line[..<colon]] = line[line.index(after: colon)...]
@@ -142,16 +178,22 @@ package final class RedisTierStore: TierBackend {
         return info
     }
 
-    private static func mode(_ info: [Substring: Substring]) -> Substring? { info["redis_mode"] ?? info["server_mode"] }
+    private static func mode(_ info: [Substring: Substring]) -> Substring? {
+        info["redis_mode"] ?? info["server_mode"]
+    }
 
-    private static func isCluster(_ info: [Substring: Substring]) -> Bool { mode(info) == "cluster" }
+    private static func isCluster(_ info: [Substring: Substring]) -> Bool {
+        mode(info) == "cluster"
+    }
 
     static let replicationIDSeparator = " master_replid:"
 
     /// Derives the dataset ID from the `run_id` and the replication ID in `INFO`. The `run_id` differs between servers and changes on
     /// restart. The replication ID is needed because a server that was briefly a replica has another server's data but the same `run_id`.
     package static func datasetID(_ info: [Substring: Substring]) throws(ServerError) -> String {
-        if mode(info) == "sentinel" { throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)") }
+        if mode(info) == "sentinel" {
+            throw ServerError(description: "this is a Sentinel: \(RedisAddress.singleServerAdvice)")
+        }
         // A cluster that consists of a single server is accepted, as in Dragonfly's emulated cluster mode.
         if isCluster(info), info["cluster_size"] != "1" {
             throw ServerError(description: "this server is part of a cluster: \(RedisAddress.singleServerAdvice)")
@@ -162,20 +204,27 @@ package final class RedisTierStore: TierBackend {
         switch (info["run_id"] ?? "", info["master_replid"] ?? "") {
         case ("", ""):
             throw ServerError(description: "INFO has neither run_id nor master_replid, so a rollback to older data could not be detected")
-        case ("", let id), (let id, ""): return String(id)
-        case (let run, let replication): return "\(run)\(Self.replicationIDSeparator)\(replication)"
+        case ("", let id), (let id, ""):
+            return String(id)
+        case (let run, let replication):
+            return "\(run)\(Self.replicationIDSeparator)\(replication)"
         }
     }
 
     private static func serverError(_ reply: RedisReply) -> ServerError {
-        guard case .error(let text) = reply else { return ServerError(description: "the server sent a reply of an unexpected type") }
+        guard case .error(let text) = reply else {
+            return ServerError(description: "the server sent a reply of an unexpected type")
+        }
         let advice =
             switch text.prefix(while: { $0 != " " }) {
-            case "NOAUTH": "; add a password to the URL: redis://:password@host"
-            case "WRONGPASS": "; check the user and the password in the URL"
+            case "NOAUTH":
+                "; add a password to the URL: redis://:password@host"
+            case "WRONGPASS":
+                "; check the user and the password in the URL"
             case "NOPERM":
                 "; the user needs SELECT, INFO, GETRANGE, SET, DEL, EVALSHA and SCRIPT LOAD for keys peercache:1:*, and CLUSTER INFO on a single-node cluster"
-            default: ""
+            default:
+                ""
             }
         return ServerError(description: text + advice)
     }
@@ -218,5 +267,11 @@ package final class RedisTierStore: TierBackend {
 }
 
 extension RedisReply {
-    fileprivate var isError: Bool { if case .error = self { true } else { false } }
+    fileprivate var isError: Bool {
+        if case .error = self {
+            true
+        } else {
+            false
+        }
+    }
 }

@@ -7,11 +7,13 @@ extension Tier {
 
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
-        let routing = cluster.routing, now = ClusterClock.monotonicNanoseconds
+        let routing = cluster.routing
+        let now = ClusterClock.monotonicNanoseconds
         let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
         guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
         // Resend everything from the start of the last store outage, if there was one. Add ten seconds for writes that were in flight.
-        let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000), clock = cluster.milliseconds
+        let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000)
+        let clock = cluster.milliseconds
         let since = clock > age ? clock - age : 0
         _ = tasks.start {
             for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me {
@@ -35,10 +37,17 @@ extension Tier {
             let isComplete = await self.resendAll(datasetID)
             self.state.withLock { state in
                 state.isResending = false
-                if !isComplete { state.resentDatasetID = "" }
+                if !isComplete {
+                    state.resentDatasetID = ""
+                }
             }
         }
-        if task == nil { state.withLock { ($0.isResending, $0.resentDatasetID) = (false, "") } }
+        if task == nil {
+            state.withLock {
+                $0.isResending = false
+                $0.resentDatasetID = ""
+            }
+        }
     }
 
     private func resendAll(_ datasetID: String) async -> Bool {

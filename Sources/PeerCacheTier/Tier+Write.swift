@@ -3,7 +3,8 @@ package import PeerCacheEngine
 /// Writes two things to the store: the current values of changed keys, and each cache's watermark.
 extension Tier {
     /// How long the store keeps tombstones and expired values. Their stamps are needed to reject older writes that arrive late.
-    private static let tombstoneLifetime = Duration.seconds(600), expiryGracePeriod = Duration.seconds(60)
+    private static let tombstoneLifetime = Duration.seconds(600)
+    private static let expiryGracePeriod = Duration.seconds(60)
     /// The maximum size of one write operation. A value that is larger than this is still written.
     private static let bytesMax = 1 << 20
 
@@ -17,27 +18,38 @@ extension Tier {
         let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
         let (checked, isMissing, datasetID) = state.withLock { state -> ([UntypedCache], Bool, String) in
             let now = ClusterClock.monotonicNanoseconds
-            guard state.link.isUp, !state.isCreatingWatermarks else { return ([], false, "") }
+            guard state.link.isUp, !state.isCreatingWatermarks else {
+                return ([], false, "")
+            }
             let missing = caches.filter { state.watermarks[$0.index] == nil }
-            guard !missing.isEmpty || now >= state.nextWatermarkCheck else { return ([], false, "") }
-            if missing.isEmpty { state.nextWatermarkCheck = now + checkInterval }
+            guard !missing.isEmpty || now >= state.nextWatermarkCheck else {
+                return ([], false, "")
+            }
+            if missing.isEmpty {
+                state.nextWatermarkCheck = now + checkInterval
+            }
             state.isCreatingWatermarks = !missing.isEmpty
             return (missing.isEmpty ? caches : missing, !missing.isEmpty, state.datasetID)
         }
         guard !checked.isEmpty else { return }
         let task = tasks.start {
             await self.ensureWatermarks(checked, datasetID)
-            if isMissing { self.state.withLock { $0.isCreatingWatermarks = false } }
+            if isMissing {
+                self.state.withLock { $0.isCreatingWatermarks = false }
+            }
             self.flush()
         }
-        if task == nil, isMissing { state.withLock { $0.isCreatingWatermarks = false } }
+        if task == nil, isMissing {
+            state.withLock { $0.isCreatingWatermarks = false }
+        }
     }
 
     private func ensureWatermarks(_ caches: [UntypedCache], _ datasetID: String) async {
         let keys = caches.compactMap { cacheTier(of: $0)?.keyFormat.watermarkKey }
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let stored = TierWatermark(value, in: datasetID), now = cluster.makeStamp(above: .zero)
+            let stored = TierWatermark(value, in: datasetID)
+            let now = cluster.makeStamp(above: .zero)
             // The clock may have moved backwards since the cache was registered.
             let since = min(cacheTier(of: cache)?.registeredAt ?? now, now)
             let isOtherDataset = state.withLock { state in
@@ -58,13 +70,17 @@ extension Tier {
                 let watermark =
                     known
                     ?? TierWatermark(
-                        stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since), datasetID: datasetID)
+                        stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since),
+                        datasetID: datasetID
+                    )
                 state.watermarks[cache.index] = watermark
                 state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
                 return false
             }
             // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
-            if isOtherDataset { return markFailed("other peers found a different dataset in the store") }
+            if isOtherDataset {
+                return markFailed("other peers found a different dataset in the store")
+            }
         }
     }
 
@@ -79,18 +95,24 @@ extension Tier {
             return true
         }
         guard shouldStart else { return }
-        if tasks.start({ await self.flushAll() }) == nil { state.withLock { $0.isFlushing = false } }
+        if tasks.start({ await self.flushAll() }) == nil {
+            state.withLock { $0.isFlushing = false }
+        }
     }
 
     private func flushAll() async {
         while true {
             let (batch, watermarks) = state.withLock { state in
                 let batch = state.link.isUp ? state.outbox.nextBatch() : .init()
-                if batch.isEmpty { state.isFlushing = false }
+                if batch.isEmpty {
+                    state.isFlushing = false
+                }
                 for pendingClear in batch.clears {
                     let known = state.watermarks[pendingClear.cache] ?? TierWatermark(stamp: .zero, datasetID: state.datasetID)
                     state.watermarks[pendingClear.cache] = TierWatermark(
-                        stamp: max(known.stamp, pendingClear.stamp), datasetID: known.datasetID)
+                        stamp: max(known.stamp, pendingClear.stamp),
+                        datasetID: known.datasetID
+                    )
                 }
                 return (batch, state.watermarks)
             }
@@ -102,7 +124,9 @@ extension Tier {
                     state.isFlushing = false
                 }
             }
-            for waiter in state.withLock({ $0.outbox.acknowledge(batch) }) { waiter() }
+            for waiter in state.withLock({ $0.outbox.acknowledge(batch) }) {
+                waiter()
+            }
         }
     }
 
@@ -113,11 +137,13 @@ extension Tier {
             ensureWatermarks()
             return false
         }
-        var entries: [TierWrite] = [], byteCount = 0
+        var entries: [TierWrite] = []
+        var byteCount = 0
         for clear in batch.clears {
             guard let tier = cacheTier(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
             entries.append(
-                (key: tier.keyFormat.watermarkKey, value: TierRecord(clear.stamp, .watermark(datasetID: datasetID)).bytes, lifetime: nil))
+                (key: tier.keyFormat.watermarkKey, value: TierRecord(clear.stamp, .watermark(datasetID: datasetID)).bytes, lifetime: nil)
+            )
         }
         for change in batch.changes {
             guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache), let watermark = watermarks[change.key.cache] else {
@@ -126,12 +152,15 @@ extension Tier {
             let entry = entry(change, cache, tier.keyFormat, datasetHash: TierRecord.fingerprint(watermark.datasetID))
             if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
-                (entries, byteCount) = ([], 0)
+                entries = []
+                byteCount = 0
             }
             entries.append(entry)
             byteCount += entry.value.count
         }
-        if entries.isEmpty { return true }
+        if entries.isEmpty {
+            return true
+        }
         return await write(entries)
     }
 
@@ -145,7 +174,11 @@ extension Tier {
         }
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
         let content = TierRecord.Content.value(
-            Array(found.bytes.readableBytesView), expiresAt: end, typeFingerprint: cache.typeFingerprint, datasetHash: datasetHash)
+            Array(found.bytes.readableBytesView),
+            expiresAt: end,
+            typeFingerprint: cache.typeFingerprint,
+            datasetHash: datasetHash
+        )
         let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
@@ -158,7 +191,9 @@ extension Tier {
             return false
         }
         let refused = zip(entries, results).filter { !$0.1 }.map(\.0)
-        if refused.isEmpty { return true }
+        if refused.isEmpty {
+            return true
+        }
         return await overwriteFutureStamps(refused)
     }
 
@@ -177,10 +212,14 @@ extension Tier {
             record.stamp = storedRecord.stamp.successor
             return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
         }
-        if entries.isEmpty { return true }
+        if entries.isEmpty {
+            return true
+        }
         return await call({ try await $0.write(entries) }) != nil
     }
 
     /// Queues a changed key. The key is not read from the store until the change has been written.
-    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) { state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp) } }
+    package func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
+        state.withLock { _ = $0.outbox.enqueue(key, hash: hash, stamp) }
+    }
 }

@@ -56,20 +56,36 @@ package final class Tier: Plugin {
     package let replicator: Replicator
 
     package init(
-        _ store: any TierBackend, keepFor: Duration, timeout: Duration, outboxBytes: Int, cluster: Cluster, caches: CacheRegistry,
+        _ store: any TierBackend,
+        keepFor: Duration,
+        timeout: Duration,
+        outboxBytes: Int,
+        cluster: Cluster,
+        caches: CacheRegistry,
         replicator: Replicator
     ) {
-        (self.store, self.keepFor, self.timeout, logger) = (store, keepFor, timeout.nanosecondsSaturating, cluster.logger)
-        (self.cluster, self.caches, self.replicator) = (cluster, caches, replicator)
+        self.store = store
+        self.keepFor = keepFor
+        self.timeout = timeout.nanosecondsSaturating
+        logger = cluster.logger
+        self.cluster = cluster
+        self.caches = caches
+        self.replicator = replicator
         state = Lock(State(outbox: Outbox(bytesMax: outboxBytes)))
     }
 
     package func handle(_ event: PluginEvent) {
-        if case .tick = event { tick() }
-        if case .stopped = event { stop() }
+        if case .tick = event {
+            tick()
+        }
+        if case .stopped = event {
+            stop()
+        }
     }
 
-    func cacheTier(of cache: UntypedCache?) -> CacheTier? { cache?.backingStore as? CacheTier }
+    func cacheTier(of cache: UntypedCache?) -> CacheTier? {
+        cache?.backingStore as? CacheTier
+    }
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }
 
@@ -80,7 +96,8 @@ package final class Tier: Plugin {
     /// Runs a store operation. Returns `nil` if it fails or times out, or if the store is unreachable.
     /// - Parameter byteCount: The number of bytes that the operation sends. Larger operations get a longer timeout.
     package func call<Output: Sendable>(
-        sending byteCount: Int = 0, _ body: @escaping @Sendable (any TierBackend) async throws -> Output
+        sending byteCount: Int = 0,
+        _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
         let timeLimit = timeout + Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
         return await withCheckedContinuation { (continuation: CheckedContinuation<Output?, Never>) in
@@ -91,7 +108,9 @@ package final class Tier: Plugin {
                 state.calls[state.lastCall] = Call(deadline: ClusterClock.monotonicNanoseconds + timeLimit, fail: { waiter.resume(nil) })
                 return state.lastCall
             }
-            guard let id else { return waiter.resume(nil) }
+            guard let id else {
+                return waiter.resume(nil)
+            }
             let task = tasks.start { [self] in
                 do {
                     let output = try await body(store)
@@ -114,9 +133,13 @@ package final class Tier: Plugin {
     private final class OnceContinuation<Output: Sendable>: Sendable {
         private let waiter: Lock<CheckedContinuation<Output?, Never>?>
 
-        init(_ waiter: CheckedContinuation<Output?, Never>) { self.waiter = Lock(waiter) }
+        init(_ waiter: CheckedContinuation<Output?, Never>) {
+            self.waiter = Lock(waiter)
+        }
 
-        func resume(_ output: Output?) { waiter.withLock { $0.take() }?.resume(returning: output) }
+        func resume(_ output: Output?) {
+            waiter.withLock { $0.take() }?.resume(returning: output)
+        }
     }
 
     // MARK: The connection
@@ -135,7 +158,9 @@ package final class Tier: Plugin {
             return state.link.isUp ? [] : state.outbox.releaseWaiters()
         }
         linkChanges.notify()
-        for waiter in waiters { waiter() }
+        for waiter in waiters {
+            waiter()
+        }
     }
 
     /// Waits for the first attempt to connect. The wait also ends if ``start()`` gives up on that attempt.
@@ -151,7 +176,9 @@ package final class Tier: Plugin {
                 state.calls.contains { $0.value.deadline < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
             return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.beginConnecting(at: now))
         }
-        if hasTimedOut { return failed("the store did not respond in time") }
+        if hasTimedOut {
+            return failed("the store did not respond in time")
+        }
         if shouldConnect {
             let task = tasks.start { await self.connect() }
             state.withLock { $0.connecting = task }
@@ -169,7 +196,9 @@ package final class Tier: Plugin {
                 guard state.link.connectingSince != nil, !state.isStopped else { return false }
                 state.link.connected(at: ClusterClock.monotonicNanoseconds)
                 state.isNewDataset = !state.datasetID.isEmpty && state.datasetID != datasetID
-                if state.datasetID != datasetID { state.watermarks = [:] }
+                if state.datasetID != datasetID {
+                    state.watermarks = [:]
+                }
                 state.datasetID = datasetID
                 state.nextWatermarkCheck = .min
                 return true
@@ -180,31 +209,46 @@ package final class Tier: Plugin {
             ensureWatermarks()
             flush()
         } catch {
-            if !(error is CancellationError) { failed("\(error)") { $0.link.connectingSince != nil } }
+            if !(error is CancellationError) {
+                failed("\(error)") { $0.link.connectingSince != nil }
+            }
         }
     }
 
     /// Marks the connection as failed because the store has behaved unexpectedly.
-    package func markFailed(_ reason: String) { failed(reason) { $0.link.isUp } }
+    package func markFailed(_ reason: String) {
+        failed(reason) { $0.link.isUp }
+    }
 
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
     /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
     private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
         let (calls, connecting, waiters, isNewFailure): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
-            guard isFirst(state) else { return ([], nil, [], false) }
+            guard isFirst(state) else {
+                return ([], nil, [], false)
+            }
             let isNewFailure = !state.isStopped && (state.link.isUp || state.lastFailureReason != reason)
             state.lastFailureReason = reason
             state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: .random(in: 0..<1))
-            defer { (state.calls, state.connecting) = ([:], nil) }
+            defer {
+                state.calls = [:]
+                state.connecting = nil
+            }
             return (Array(state.calls.values), state.connecting, state.outbox.releaseWaiters(), isNewFailure)
         }
         linkChanges.notify()
         for call in calls {
-            if let task = call.task { tasks.cancel(task) }
+            if let task = call.task {
+                tasks.cancel(task)
+            }
             call.fail()
         }
-        if let connecting { tasks.cancel(connecting) }
-        for waiter in waiters { waiter() }
+        if let connecting {
+            tasks.cancel(connecting)
+        }
+        for waiter in waiters {
+            waiter()
+        }
         let message: Logger.Message = "Tier is unavailable; continuing without it and retrying"
         logger.log(level: isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }

@@ -21,9 +21,12 @@ package struct TierKeyFormat: Sendable {
     private static func escaped(_ name: String) -> [UInt8] {
         name.utf8.flatMap { byte -> [UInt8] in
             switch byte {
-            case colon: Array("%3A".utf8)
-            case UInt8(ascii: "%"): Array("%25".utf8)
-            default: [byte]
+            case colon:
+                Array("%3A".utf8)
+            case UInt8(ascii: "%"):
+                Array("%25".utf8)
+            default:
+                [byte]
             }
         }
     }

@@ -5,6 +5,7 @@ struct TierLink: Sendable {
         case connecting(since: Int64)
         case up(since: Int64)
     }
+
     private var phase = Phase.down(retryAt: .min)
     /// The number of consecutive failures.
     private var failures = 0
@@ -13,16 +14,25 @@ struct TierLink: Sendable {
     /// Whether the peer is still waiting for its first attempt to connect.
     private(set) var isStarting = true
 
-    static let minBackoff: Int64 = 100_000_000, maxBackoff: Int64 = 2_000_000_000
+    static let minBackoff: Int64 = 100_000_000
+    static let maxBackoff: Int64 = 2_000_000_000
     /// The backoff is reset once the store has been up for this long.
     private static let backoffResetDelay: Int64 = 5_000_000_000
 
-    var isUp: Bool { if case .up = phase { true } else { false } }
+    var isUp: Bool {
+        if case .up = phase {
+            true
+        } else {
+            false
+        }
+    }
 
     /// Whether the peer is running without the store because of an outage. This is false during the first attempt to connect.
     var isUnavailable: Bool { !isUp && !isStarting }
 
-    mutating func endStartup() { isStarting = false }
+    mutating func endStartup() {
+        isStarting = false
+    }
 
     /// Returns whether to start connecting now. It returns `true` only once per attempt.
     mutating func beginConnecting(at now: Int64) -> Bool {
@@ -31,7 +41,13 @@ struct TierLink: Sendable {
         return true
     }
 
-    var connectingSince: Int64? { if case .connecting(let since) = phase { since } else { nil } }
+    var connectingSince: Int64? {
+        if case .connecting(let since) = phase {
+            since
+        } else {
+            nil
+        }
+    }
 
     mutating func connected(at now: Int64) {
         phase = .up(since: now)
@@ -44,7 +60,9 @@ struct TierLink: Sendable {
     mutating func failed(at now: Int64, jitter: Double) {
         if case .up(let since) = phase {
             lastOutage = (outage(at: now) ?? now, nil)
-            if now - since >= Self.backoffResetDelay { failures = 0 }
+            if now - since >= Self.backoffResetDelay {
+                failures = 0
+            }
         }
         let backoff = min(Self.maxBackoff, Self.minBackoff << Int64(min(failures, 10)))
         failures += 1

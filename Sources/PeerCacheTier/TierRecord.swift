@@ -18,10 +18,14 @@ package struct TierRecord: Sendable, Hashable {
     package var stamp: Stamp
     package var content: Content
 
-    package init(_ stamp: Stamp, _ content: Content) { (self.stamp, self.content) = (stamp, content) }
+    package init(_ stamp: Stamp, _ content: Content) {
+        self.stamp = stamp
+        self.content = content
+    }
 
     private static let version: UInt8 = 1
-    private static let stampBytes = 13, headerBytes = 34
+    private static let stampBytes = 13
+    private static let headerBytes = 34
     /// The number of bytes that a record adds to its value.
     package static var overhead: Int { headerBytes }
     private static let watermarkFlag: UInt8 = 1
@@ -42,7 +46,8 @@ package struct TierRecord: Sendable, Hashable {
             Self.append(stamp.origin, to: &bytes)
         }
         switch content {
-        case .removal: start()
+        case .removal:
+            start()
         case .value(let value, let end, let types, let state):
             head(value.count, end: end ?? 0, flags: 0, types: types, state: state)
             bytes += value
@@ -63,25 +68,35 @@ package struct TierRecord: Sendable, Hashable {
         }
         guard bytes.count >= Self.headerBytes else { return nil }
         // Clamp the expiry to 48 bits, so that adding two times cannot overflow. Any valid time fits into 48 bits.
-        let end = min(Self.number(bytes[13..<21]), 1 << 48), rest = bytes[Self.headerBytes...]
+        let end = min(Self.number(bytes[13..<21]), 1 << 48)
+        let rest = bytes[Self.headerBytes...]
         switch bytes[21] {
         case 0:
             content = .value(
-                Array(rest), expiresAt: end == 0 ? nil : end, typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
-                datasetHash: Self.number(bytes[26..<34]))
-        case Self.watermarkFlag: content = .watermark(datasetID: String(decoding: rest, as: UTF8.self))
-        default: return nil
+                Array(rest),
+                expiresAt: end == 0 ? nil : end,
+                typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
+                datasetHash: Self.number(bytes[26..<34])
+            )
+        case Self.watermarkFlag:
+            content = .watermark(datasetID: String(decoding: rest, as: UTF8.self))
+        default:
+            return nil
         }
     }
 
     /// Hashes a dataset ID. An entry is valid only if its dataset hash matches the dataset ID in its cache's watermark.
-    package static func fingerprint(_ datasetID: String) -> UInt64 { publicHash(datasetID) }
+    package static func fingerprint(_ datasetID: String) -> UInt64 {
+        publicHash(datasetID)
+    }
 
     private static func append(_ number: some FixedWidthInteger, to bytes: inout [UInt8]) {
         withUnsafeBytes(of: number.bigEndian) { bytes += $0 }
     }
 
-    private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
+    private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 {
+        bytes.reduce(0) { $0 << 8 | UInt64($1) }
+    }
 }
 
 /// A cache's watermark in the backing store. An entry is invalid if its stamp is at or below the watermark's stamp.
@@ -89,7 +104,10 @@ struct TierWatermark: Sendable, Hashable {
     var stamp: Stamp
     var datasetID: String
 
-    init(stamp: Stamp, datasetID: String) { (self.stamp, self.datasetID) = (stamp, datasetID) }
+    init(stamp: Stamp, datasetID: String) {
+        self.stamp = stamp
+        self.datasetID = datasetID
+    }
 
     /// Decodes the value of a cache's watermark key. Returns `nil` if the watermark is missing or belongs to another dataset.
     init?(_ value: [UInt8]?, in currentID: String) {

@@ -13,10 +13,12 @@ package final class ChangeSignal: Sendable {
         /// Whether the deadline has passed or the task was cancelled.
         var isExpired = false
     }
+
     private struct State {
         var waiters: [UInt64: Waiter] = [:]  // The wake-up order does not matter.
         var lastID: UInt64 = 0
     }
+
     private let state = Lock(State())
 
     package init() {}
@@ -27,11 +29,15 @@ package final class ChangeSignal: Sendable {
             var woken: [UnsafeContinuation<Void, Never>] = []
             for id in Array(state.waiters.keys) {
                 state.waiters[id]?.hasChanged = true
-                if let continuation = state.waiters[id]?.continuation.take() { woken.append(continuation) }
+                if let continuation = state.waiters[id]?.continuation.take() {
+                    woken.append(continuation)
+                }
             }
             return woken
         }
-        for continuation in woken { continuation.resume() }
+        for continuation in woken {
+            continuation.resume()
+        }
     }
 
     /// Waits until the condition holds. It is evaluated immediately and after each change.
@@ -39,7 +45,9 @@ package final class ChangeSignal: Sendable {
     /// - Returns: `false` if the deadline passed or the task was cancelled before the condition held.
     @discardableResult
     package func wait(until deadlineNanoseconds: Int64 = .max, for condition: () -> Bool) async -> Bool {
-        if condition() { return true }
+        if condition() {
+            return true
+        }
         guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
         let id = state.withLock { state in
             state.lastID += 1
@@ -52,7 +60,11 @@ package final class ChangeSignal: Sendable {
             state.withLock { _ = $0.waiters.removeValue(forKey: id) }
         }
         return await withTaskCancellationHandler {
-            while await nextChange(id) { if condition() { return true } }
+            while await nextChange(id) {
+                if condition() {
+                    return true
+                }
+            }
             return condition()
         } onCancel: {
             expire(id)
@@ -67,7 +79,9 @@ package final class ChangeSignal: Sendable {
                 state.waiters[id]?.continuation = continuation
                 return true
             }
-            if !mustWait { continuation.resume() }
+            if !mustWait {
+                continuation.resume()
+            }
         }
         return state.withLock { state in
             state.waiters[id]?.hasChanged = false
@@ -76,7 +90,11 @@ package final class ChangeSignal: Sendable {
     }
 
     private func expire(_ id: UInt64, at deadlineNanoseconds: Int64) async {
-        do { try await ClusterClock.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds)) } catch { return }
+        do {
+            try await ClusterClock.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds))
+        } catch {
+            return
+        }
         expire(id)
     }
 

@@ -17,7 +17,8 @@ package struct TestClock: Sendable {
     package var isFrozen: Bool
 
     package init(isFrozen: Bool, advancedNanoseconds: @escaping @Sendable () -> Int64) {
-        (self.advancedNanoseconds, self.isFrozen) = (advancedNanoseconds, isFrozen)
+        self.advancedNanoseconds = advancedNanoseconds
+        self.isFrozen = isFrozen
     }
 }
 
@@ -35,7 +36,9 @@ package final class ClusterClock: Sendable {
     ///   - ageMilliseconds: The peer's initial uptime, for tests.
     ///   - testClock: A test clock for entry expiry and loads. Timeouts between peers still use the system's clock.
     package init(
-        wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds }, ageMilliseconds: Int64 = 0, testClock: TestClock? = nil
+        wall: @escaping @Sendable () -> UInt64 = { ClusterClock.wallMilliseconds },
+        ageMilliseconds: Int64 = 0,
+        testClock: TestClock? = nil
     ) {
         self.wall = wall
         self.testClock = testClock
@@ -47,14 +50,17 @@ package final class ClusterClock: Sendable {
 
     /// Returns the monotonic time and the hybrid clock's reading. Takes one lock.
     package func now() -> Instant {
-        let now = Self.monotonicNanoseconds, adjusted = Self.adjustedNanoseconds(now, testClock)
+        let now = Self.monotonicNanoseconds
+        let adjusted = Self.adjustedNanoseconds(now, testClock)
         return Instant(nanoseconds: now, hlc: time.withLock { $0.reading(at: adjusted) })
     }
 
     /// Like ``now()``, but the monotonic time follows the test clock too, so that tests can trigger load timeouts.
     package func nowForLoads() -> Instant {
         var now = now()
-        if let testClock { now.nanoseconds &+= testClock.advancedNanoseconds() }
+        if let testClock {
+            now.nanoseconds &+= testClock.advancedNanoseconds()
+        }
         return now
     }
 
@@ -70,13 +76,19 @@ package final class ClusterClock: Sendable {
     private var adjustedNanoseconds: Int64 { Self.adjustedNanoseconds(Self.monotonicNanoseconds, testClock) }
 
     /// Returns the hybrid clock's reading, which consists of milliseconds since 1970 and a counter.
-    package func reading() -> UInt64 { now().hlc }
+    package func reading() -> UInt64 {
+        now().hlc
+    }
 
     /// Returns the current time in the unit that the stores use.
-    package func tick() -> Tick { Tick(milliseconds: reading() >> 16) }
+    package func tick() -> Tick {
+        Tick(milliseconds: reading() >> 16)
+    }
 
     /// Returns a new clock reading. It is greater than `clock` and greater than all of this peer's earlier readings.
-    package func nextReading(above clock: UInt64) -> UInt64 { time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) } }
+    package func nextReading(above clock: UInt64) -> UInt64 {
+        time.withLock { $0.nextReading(above: clock, at: adjustedNanoseconds) }
+    }
 
     /// Like ``nextReading(above:)``, but returns `nil` if the new reading is later than `limitMilliseconds`. The method checks the reading
     /// itself. If it checked the time first, the thread could be paused after the check and then take a reading beyond the limit.
@@ -94,7 +106,9 @@ package final class ClusterClock: Sendable {
     // MARK: Other peers
 
     /// Returns the weight of this peer's clock in a disagreement with another peer. See ``ClusterTime/weight(members:at:)``.
-    package func weight(members: Int) -> Int { time.withLock { $0.weight(members: members, at: adjustedNanoseconds) } }
+    package func weight(members: Int) -> Int {
+        time.withLock { $0.weight(members: members, at: adjustedNanoseconds) }
+    }
 
     /// Compares the local time with the time in another peer's hello. See ``ClusterTime/handleHello(_:_:weight:members:delay:at:wall:)``.
     package func compare(_ peer: PeerID, _ reading: UInt64, weight: Int, members: Int, delay: UInt64) -> ClusterTime.HandshakeResult {
@@ -106,12 +120,16 @@ package final class ClusterClock: Sendable {
 
     /// Merges the clock reading of a received frame. Returns `false` if the reading is too far ahead.
     package func merge(_ reading: UInt64) -> Bool {
-        func tryMerge() -> Bool { updateTime { $0.merge(reading, at: adjustedNanoseconds) } }
+        func tryMerge() -> Bool {
+            updateTime { $0.merge(reading, at: adjustedNanoseconds) }
+        }
         return tryMerge() || detectSuspension() && tryMerge()
     }
 
     /// Adopts the cluster's time after a handshake showed that this peer's clock must be reset. See ``ClusterTime/restart(at:)``.
-    package func adoptClusterTime() -> Bool { updateTime { $0.restart(at: adjustedNanoseconds) } }
+    package func adoptClusterTime() -> Bool {
+        updateTime { $0.restart(at: adjustedNanoseconds) }
+    }
 
     /// The total nanoseconds for which the host has been suspended, as last observed by ``detectSuspension()``.
     package var suspendedNanoseconds: Int64 { suspended.load(ordering: .relaxed) }
@@ -119,8 +137,11 @@ package final class ClusterClock: Sendable {
     /// Advances the clock by the time for which the host was suspended, because Linux stops the monotonic clock during a suspension. Called
     /// ten times a second. Returns whether the host has been suspended after the previous call.
     package func detectSuspension() -> Bool {
-        if testClock?.isFrozen == true { return false }
-        let now = Self.suspendedNow, before = suspended.load(ordering: .relaxed)
+        if testClock?.isFrozen == true {
+            return false
+        }
+        let now = Self.suspendedNow
+        let before = suspended.load(ordering: .relaxed)
         // The two system clocks are not read at the same instant, so a small difference between them does not count as a suspension.
         guard now &- before > 50_000_000, suspended.compareExchange(expected: before, desired: now, ordering: .relaxed).exchanged else {
             return false
@@ -131,8 +152,11 @@ package final class ClusterClock: Sendable {
 
     private func updateTime<Result>(_ body: (inout ClusterTime) -> Result) -> Result {
         time.withLock { time in
-            let before = time.offset, result = body(&time)
-            if time.offset != before { offset.store(time.offset, ordering: .relaxed) }
+            let before = time.offset
+            let result = body(&time)
+            if time.offset != before {
+                offset.store(time.offset, ordering: .relaxed)
+            }
             return result
         }
     }

@@ -22,20 +22,28 @@ package enum FileDescriptors {
     /// Counts the open descriptors, in O(open descriptors). Returns nil if the system cannot list them.
     package static func countOpen() -> Int? {
         #if os(Linux)
-        let (folder, otherEntries) = ("/proc/self/fd", 3)  // ".", ".." and the descriptor of the listing
+        let folder = "/proc/self/fd"
+        let otherEntries = 3  // ".", ".." and the descriptor of the listing
         #else
-        let (folder, otherEntries) = ("/dev/fd", 1)
+        let folder = "/dev/fd"
+        let otherEntries = 1
         #endif
-        guard let entries = opendir(folder) else { return errno == EMFILE ? limit : nil }
+        guard let entries = opendir(folder) else {
+            return errno == EMFILE ? limit : nil
+        }
         defer { closedir(entries) }
         var count = 0
-        while readdir(entries) != nil { count += 1 }
+        while readdir(entries) != nil {
+            count += 1
+        }
         return max(0, count - otherEntries)
     }
 
     /// Whether the process is near its limit, judging by the number of a new descriptor. The system assigns the lowest free number, so a
     /// high number proves that many descriptors are open. A low number proves nothing, because all higher numbers may be in use.
-    static func isNearLimit(newDescriptor: CInt) -> Bool { limit.map { isNear(Int(newDescriptor), $0) } ?? false }
+    static func isNearLimit(newDescriptor: CInt) -> Bool {
+        limit.map { isNear(Int(newDescriptor), $0) } ?? false
+    }
 
     static var isNearLimit: Bool {
         guard let limit, limit <= CInt.max else { return false }
@@ -46,5 +54,7 @@ package enum FileDescriptors {
     }
 
     /// Returns `true` from 80 % of the limit upwards. The remaining descriptors are reserved for connections and for the application.
-    private static func isNear(_ count: Int, _ limit: Int) -> Bool { count >= limit - limit / 5 }
+    private static func isNear(_ count: Int, _ limit: Int) -> Bool {
+        count >= limit - limit / 5
+    }
 }

@@ -23,15 +23,23 @@ extension PeerTransport {
 
     func advertisedAddress(listeningAt local: SocketAddress?) async -> PeerAddress {
         let port = configuration.advertisedPort ?? UInt16(clamping: local?.port ?? 0)
-        if let host = configuration.advertisedHost { return PeerAddress(host: host, port: port) }
+        if let host = configuration.advertisedHost {
+            return PeerAddress(host: host, port: port)
+        }
         let bound = local?.ipAddress ?? configuration.bind.host
-        guard bound == "0.0.0.0" || bound == "::" else { return PeerAddress(host: bound, port: port) }
+        guard bound == "0.0.0.0" || bound == "::" else {
+            return PeerAddress(host: bound, port: port)
+        }
 
         let listener = WildcardListener(port: port, acceptsIPv6: bound == "::")
         let hosts = await localHosts(towards: initialSeeds(), for: listener)
-        if let host = Self.preferredHost(among: hosts) { return PeerAddress(host: host, port: port) }
+        if let host = Self.preferredHost(among: hosts) {
+            return PeerAddress(host: host, port: port)
+        }
         state.withLock { $0.provisionalListener = listener }
-        if let host = hosts.first { return PeerAddress(host: host, port: port) }
+        if let host = hosts.first {
+            return PeerAddress(host: host, port: port)
+        }
         return PeerAddress(host: await guessHost(for: listener), port: port)
     }
 
@@ -41,9 +49,12 @@ extension PeerTransport {
         if !listener.acceptsIPv6, !listener.hasWarnedOfIPv6, seeds.allSatisfy(\.host.isIPv6) {
             state.withLock { $0.provisionalListener?.hasWarnedOfIPv6 = true }
             configuration.logger.warning(
-                "Discovery returned only IPv6 addresses, but this peer listens on 0.0.0.0; bind to [::] so that other peers can connect")
+                "Discovery returned only IPv6 addresses, but this peer listens on 0.0.0.0; bind to [::] so that other peers can connect"
+            )
         }
-        if let host = Self.preferredHost(among: await localHosts(towards: seeds, for: listener)) { confirmAddress(host) }
+        if let host = Self.preferredHost(among: await localHosts(towards: seeds, for: listener)) {
+            confirmAddress(host)
+        }
     }
 
     /// Replaces a provisional address with the local address of an authenticated connection to another peer.
@@ -54,7 +65,9 @@ extension PeerTransport {
         // A listener on `::` reports IPv4 addresses in their IPv4-mapped form.
         let mappedPrefix = "::ffff:"
         let host = local.hasPrefix(mappedPrefix) && local.contains(".") ? String(local.dropFirst(mappedPrefix.count)) : local
-        if host.isReachableFromOtherHosts, listener.acceptsIPv6 || !host.isIPv6 { confirmAddress(host) }
+        if host.isReachableFromOtherHosts, listener.acceptsIPv6 || !host.isIPv6 {
+            confirmAddress(host)
+        }
     }
 
     private func confirmAddress(_ host: String) {
@@ -74,11 +87,18 @@ extension PeerTransport {
     /// Returns the local IP addresses that the system would use to reach the destinations. Only a few destinations per IP version are used.
     private func localHosts(towards destinations: [PeerAddress], for listener: WildcardListener) async -> [String] {
         var hosts: [String] = []
-        var ipv4Probes = Self.probesPerFamily, ipv6Probes = listener.acceptsIPv6 ? Self.probesPerFamily : 0
+        var ipv4Probes = Self.probesPerFamily
+        var ipv6Probes = listener.acceptsIPv6 ? Self.probesPerFamily : 0
         for destination in destinations {
-            if destination.host.isIPv6 { ipv6Probes -= 1 } else { ipv4Probes -= 1 }
+            if destination.host.isIPv6 {
+                ipv6Probes -= 1
+            } else {
+                ipv4Probes -= 1
+            }
             guard (destination.host.isIPv6 ? ipv6Probes : ipv4Probes) >= 0 else { continue }
-            if let host = await AddressResolver.localHost(towards: destination, group: configuration.group) { hosts.append(host) }
+            if let host = await AddressResolver.localHost(towards: destination, group: configuration.group) {
+                hosts.append(host)
+            }
         }
         return hosts
     }

@@ -19,9 +19,12 @@ extension BindError {
 
 extension PeerTransport {
     func bind() async throws -> any Channel {
-        let first = configuration.bind.port, last = first + min(configuration.fallbackPortCount, .max - first)
+        let first = configuration.bind.port
+        let last = first + min(configuration.fallbackPortCount, .max - first)
         for port in stride(from: first, to: last, by: 1) {
-            do { return try await bind(port: port) } catch let error as BindError where error.isInUse {}
+            do {
+                return try await bind(port: port)
+            } catch let error as BindError where error.isInUse {}
         }
         return try await bind(port: last)
     }
@@ -48,14 +51,19 @@ extension PeerTransport {
                 .childChannelOption(.maxMessagesPerRead, value: 4)
                 .childChannelInitializer(initializeAccepted)
                 .bind(to: SocketAddress(ipAddress: address.host, port: Int(address.port))).get()
-        } catch { throw BindError(address: configuration.bind, underlying: error) }
+        } catch {
+            throw BindError(address: configuration.bind, underlying: error)
+        }
     }
 
     private func initializeAccepted(_ channel: any Channel) -> EventLoopFuture<Void> {
         channel.eventLoop.makeCompletedFuture {
             guard let id = admit(channel) else { throw ChannelError.ioOnClosedChannel }
             let handler = PeerChannelHandler(
-                id: id, transport: self, phase: .listening(ListenerHandshake(configuration.handshake), hasAnswered: false))
+                id: id,
+                transport: self,
+                phase: .listening(ListenerHandshake(configuration.handshake), hasAnswered: false)
+            )
             try configuration.tls?.secure(channel, isDialer: false) { self.allowsKeyAgreement(with: $0) }
             try channel.pipeline.syncOperations.addHandler(handler)
             Self.setSocketOptions(channel)
@@ -85,7 +93,9 @@ extension PeerTransport {
     }
 
     func dial(_ id: ConnectionID, _ address: PeerAddress, _ expected: PeerID?, _ limit: Duration) {
-        if isCutOff(from: address) { return report(id, .refused) }
+        if isCutOff(from: address) {
+            return report(id, .refused)
+        }
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
         // `limit` is meant for the TCP connect, but the handshake needs two more round trips. Allow at least a second, for slow links.
@@ -95,7 +105,8 @@ extension PeerTransport {
                 guard self.track(channel) else { throw ChannelError.ioOnClosedChannel }
                 try self.configuration.tls?.secure(channel, isDialer: true)
                 try channel.pipeline.syncOperations.addHandler(
-                    PeerChannelHandler(id: id, transport: self, phase: .dialing(handshake), deadline: deadline))
+                    PeerChannelHandler(id: id, transport: self, phase: .dialing(handshake), deadline: deadline)
+                )
                 Self.setSocketOptions(channel)
             }
         }.whenFailure { error in
@@ -107,9 +118,13 @@ extension PeerTransport {
     }
 
     private func connect(
-        to address: PeerAddress, within limit: Duration, initializer: @escaping SimulatedEventLoop.ChannelInitializer
+        to address: PeerAddress,
+        within limit: Duration,
+        initializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) -> EventLoopFuture<any Channel> {
-        if let loop = configuration.group as? any SimulatedEventLoop { return loop.connect(to: address, initializer: initializer) }
+        if let loop = configuration.group as? any SimulatedEventLoop {
+            return loop.connect(to: address, initializer: initializer)
+        }
         let bootstrap = ClientBootstrap(group: configuration.group)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.writeBufferWaterMark, value: Self.waterMark)
@@ -124,7 +139,9 @@ extension PeerTransport {
     /// Returns whether the error is a resource shortage that prevents new connections. A shortage is logged at most once a minute.
     private func warnIfShortage(_ error: any Error) -> Bool {
         guard let shortage = (error as? IOError)?.shortage else { return false }
-        if shouldWarn(lastWarnedAt: \.shortageWarningAt) { configuration.logger.warning("Cannot open more connections: \(shortage)") }
+        if shouldWarn(lastWarnedAt: \.shortageWarningAt) {
+            configuration.logger.warning("Cannot open more connections: \(shortage)")
+        }
         return true
     }
 
@@ -174,7 +191,9 @@ extension PeerTransport {
     var localHello: WireHello {
         let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
         var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
-        if let membership { current.record = membership.myRecord }
+        if let membership {
+            current.record = membership.myRecord
+        }
         current.developmentScope = configuration.developmentScope
         current.clockWeight = clock.weight(members: recentlyActivePeerCount)
         return current
@@ -195,7 +214,8 @@ extension PeerTransport {
                 Joined an instance that does not keep users and checkouts apart, probably of an earlier PeerCache release; \
                 stop or upgrade it, or use another cluster name
                 """,
-                metadata: [LogKey.address.rawValue: "\(hello.record.address)"])
+                metadata: [LogKey.address.rawValue: "\(hello.record.address)"]
+            )
         }
         return true
     }
@@ -232,7 +252,9 @@ extension PeerTransport {
         admission.finished(connection.id)
         countsState.withLock { $0.connectionsOpened += 1 }
         directory.add(connection)
-        if connection.role == .observer { return }
+        if connection.role == .observer {
+            return
+        }
         report(connection.id, .established(connection.record))
         confirmAddress(connectedBy: connection)
         endIfCutOff(connection)
@@ -249,22 +271,32 @@ extension PeerTransport {
 
     /// Handles a closed channel. `connection` is `nil` if it was never established.
     func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Outcome) {
-        if let connection { directory.remove(connection) }
-        if connection?.role == .observer { return state.withLock { $0.observers -= 1 } }
-        if connection != nil || !GossipMachine.isInbound(id) { report(id, evidence) }
+        if let connection {
+            directory.remove(connection)
+        }
+        if connection?.role == .observer {
+            return state.withLock { $0.observers -= 1 }
+        }
+        if connection != nil || !GossipMachine.isInbound(id) {
+            report(id, evidence)
+        }
     }
 
     /// Compares the remote peer's clock with ours. Requests a restart if we have to adopt the remote peer's time.
     func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
         let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
-        if result == .mustRestart { clockResetsContinuation.yield() }
+        if result == .mustRestart {
+            clockResetsContinuation.yield()
+        }
         return result
     }
 
     /// The number of recently active peers, including this one. When two peers' clocks disagree, this count helps decide which clock wins.
     /// An observer reports 0, so that no peer adopts the observer's time.
     private var recentlyActivePeerCount: Int {
-        if isObserver { return 0 }
+        if isObserver {
+            return 0
+        }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds
         return 1 + directory.all().count { $0.lastReceivedNanoseconds > since }
     }
@@ -273,6 +305,7 @@ extension PeerTransport {
         countsState.withLock { $0.framesRefused += 1 }
         configuration.logger.debug(
             "Rejected a frame",
-            metadata: [LogKey.peer.rawValue: "\(connection.map { $0.peer.description } ?? "unknown")", LogKey.error.rawValue: "\(error)"])
+            metadata: [LogKey.peer.rawValue: "\(connection.map { $0.peer.description } ?? "unknown")", LogKey.error.rawValue: "\(error)"]
+        )
     }
 }

@@ -12,7 +12,11 @@ extension PeerTransport {
     /// Checks descriptor usage every second until the transport stops. The application and Redis clients can open descriptors at any time.
     func monitorDescriptors() async {
         while !Task.isCancelled, !state.withLock({ $0.isStopped }) {
-            if FileDescriptors.isNearLimit { conserveDescriptors() } else { state.withLock { $0.isNearDescriptorLimit = false } }
+            if FileDescriptors.isNearLimit {
+                conserveDescriptors()
+            } else {
+                state.withLock { $0.isNearDescriptorLimit = false }
+            }
             try? await ClusterClock.sleep(for: ClusterClock.untilNextTick + .milliseconds(900))
         }
     }
@@ -22,7 +26,9 @@ extension PeerTransport {
         let isNearLimit = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
             FileDescriptors.isNearLimit(newDescriptor: $0)
         }
-        if isNearLimit == true { conserveDescriptors() }
+        if isNearLimit == true {
+            conserveDescriptors()
+        }
     }
 
     /// Returns a socket for direct writes. Returns `nil` if TLS is used or descriptors are scarce. Must run on the channel's event loop.
@@ -36,18 +42,23 @@ extension PeerTransport {
 
     private func conserveDescriptors() {
         state.withLock { $0.isNearDescriptorLimit = true }
-        for connection in directory.everyConnection { connection.state.withLock { $0.directSocket = nil } }
+        for connection in directory.everyConnection {
+            connection.state.withLock { $0.directSocket = nil }
+        }
         guard shouldWarn(lastWarnedAt: \.descriptorWarningAt) else { return }
         configuration.logger.warning(
             "The process is close to its limit of open file descriptors and may crash if it reaches it; raise the limit (ulimit -n)",
-            metadata: [LogKey.limit.rawValue: "\(FileDescriptors.limit ?? 0)"])
+            metadata: [LogKey.limit.rawValue: "\(FileDescriptors.limit ?? 0)"]
+        )
     }
 
     /// Returns `true` at most once a minute, to rate-limit a warning. `lastWarnedAt` stores when that warning was last allowed.
     func shouldWarn(lastWarnedAt: WritableKeyPath<State, Int64?>) -> Bool {
         let now = ClusterClock.monotonicNanoseconds
         return state.withLock { state in
-            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningIntervalNanoseconds { return false }
+            if let last = state[keyPath: lastWarnedAt], now - last < Self.warningIntervalNanoseconds {
+                return false
+            }
             state[keyPath: lastWarnedAt] = now
             return true
         }

@@ -27,8 +27,11 @@ extension PeerTransport {
                 await confirmAddress(discovered: found)
                 membership?.handle(.discovered(found, failed: false))
             } catch {
-                if Task.isCancelled { return }
-                let resolution = error as? AddressResolutionError, found = resolution?.found ?? []
+                if Task.isCancelled {
+                    return
+                }
+                let resolution = error as? AddressResolutionError
+                let found = resolution?.found ?? []
                 let message: Logger.Message =
                     if error is DiscoveryTimeout {
                         "`discovery` timed out"
@@ -50,7 +53,11 @@ extension PeerTransport {
         let limit = configuration.discoveryTimeout
         let (results, continuation) = AsyncStream<Result<[PeerAddress], any Error>>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let work = Task {
-            do { continuation.yield(.success(try await discovery())) } catch { continuation.yield(.failure(error)) }
+            do {
+                continuation.yield(.success(try await discovery()))
+            } catch {
+                continuation.yield(.failure(error))
+            }
         }
         let timer = Task {
             try? await ClusterClock.sleep(for: limit)
@@ -61,7 +68,9 @@ extension PeerTransport {
             timer.cancel()
         }
         // The stream also ends without a result if this task is cancelled.
-        for await result in results { return try result.get() }
+        for await result in results {
+            return try result.get()
+        }
         try Task.checkCancellation()
         throw DiscoveryTimeout(limit: limit)
     }
@@ -69,6 +78,10 @@ extension PeerTransport {
     /// Runs discovery once before the peer joins. Returns the addresses that were found, even if some lookups failed.
     func initialSeeds() async -> [PeerAddress] {
         guard let discovery = configuration.discovery else { return [] }
-        do { return try await discover(using: discovery) } catch { return (error as? AddressResolutionError)?.found ?? [] }
+        do {
+            return try await discover(using: discovery)
+        } catch {
+            return (error as? AddressResolutionError)?.found ?? []
+        }
     }
 }

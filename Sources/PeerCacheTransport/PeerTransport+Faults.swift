@@ -11,19 +11,27 @@ extension PeerTransport {
             return (state.listener, Array(state.channels.values))
         }
         listener?.close(promise: nil)
-        for channel in children { channel.close(promise: nil) }
+        for channel in children {
+            channel.close(promise: nil)
+        }
     }
 
     /// Simulates a firewall that refuses connections to these addresses. Call it on both sides. An empty set heals the partition.
     package func cutOff(from addresses: Set<PeerAddress>) {
         state.withLock { $0.cutOff = addresses }
-        for connection in directory.everyConnection { endIfCutOff(connection) }
+        for connection in directory.everyConnection {
+            endIfCutOff(connection)
+        }
     }
 
-    func isCutOff(from address: PeerAddress) -> Bool { state.withLock { $0.cutOff.contains(address) } }
+    func isCutOff(from address: PeerAddress) -> Bool {
+        state.withLock { $0.cutOff.contains(address) }
+    }
 
     /// Closes the connection if it crosses a simulated partition. This can happen if the dial began before the partition was created.
     func endIfCutOff(_ connection: PeerConnection) {
-        if isCutOff(from: connection.record.address) { connection.channel.close(promise: nil) }
+        if isCutOff(from: connection.record.address) {
+            connection.channel.close(promise: nil)
+        }
     }
 }

@@ -67,18 +67,23 @@ package final class PeerTransport: Sendable {
         var cutOff: Set<PeerAddress> = []
         var isStopped = false
     }
+
     /// The first handshake message of an outbound dial. If our own listener receives the same bytes, this process has dialled itself.
     struct SentHello {
         var bytes: [UInt8]
         var wasReceivedLocally = false
     }
+
     let state = Lock(State())
     let admission = HandshakeAdmission()
     let countsState = Lock(TransportCounts())
 
     package init(
-        _ configuration: TransportConfiguration, clock: ClusterClock, directory: ConnectionDirectory,
-        requestHandler: any PeerRequestHandler, onEvent: @escaping EventHandler = { _, _ in },
+        _ configuration: TransportConfiguration,
+        clock: ClusterClock,
+        directory: ConnectionDirectory,
+        requestHandler: any PeerRequestHandler,
+        onEvent: @escaping EventHandler = { _, _ in },
         onOutcome: @escaping OutcomeHandler = { _, _ in }
     ) {
         self.configuration = configuration
@@ -116,13 +121,17 @@ package final class PeerTransport: Sendable {
         let listener = isObserver ? nil : try await bind()
         // An observer's address is never used, but the wire format requires one.
         var address = PeerAddress(host: configuration.bind.host, port: 1)
-        if let listener { address = await advertisedAddress(listeningAt: listener.localAddress) }
+        if let listener {
+            address = await advertisedAddress(listeningAt: listener.localAddress)
+        }
         var record = configuration.record
         record.address = address
         record.hlc = clock.reading()
         record.started = record.hlc
         let machine: GossipMachine
-        do { machine = try GossipMachine(configuration.gossip, me: record, seed: .random(in: .min ... .max)) } catch {
+        do {
+            machine = try GossipMachine(configuration.gossip, me: record, seed: .random(in: .min ... .max))
+        } catch {
             try? await listener?.close()
             throw error
         }
@@ -140,7 +149,9 @@ package final class PeerTransport: Sendable {
     }
 
     /// Announces that this peer is leaving. Other peers remove it from the placement, but this peer keeps responding to requests.
-    package func leave() { membership?.handle(.command(.leave)) }
+    package func leave() {
+        membership?.handle(.command(.leave))
+    }
 
     /// Sends goodbyes and closes the listener and all connections. Requests in flight fail with `.closed`.
     /// - Parameter isLeaving: Whether to announce that this peer has left permanently. Otherwise, peers only see its connections close.
@@ -153,14 +164,24 @@ package final class PeerTransport: Sendable {
             return (state.listener, Array(state.channels.values))
         }
         // If the event loops have been shut down, the listener is already closed, and awaiting `close` would hang.
-        if hasLoops { try? await listener?.close() }
-        for connection in directory.takeAll() { connection.close(isLeaving ? .leaving : .idle) }
+        if hasLoops {
+            try? await listener?.close()
+        }
+        for connection in directory.takeAll() {
+            connection.close(isLeaving ? .leaving : .idle)
+        }
         let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
         // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
         await Task { _ = await directory.changes.wait(until: deadline) { state.withLock { $0.channels.isEmpty } } }.value
-        for channel in children { channel.close(promise: nil) }
+        for channel in children {
+            channel.close(promise: nil)
+        }
         // Break the retain cycle between the transport and the membership.
-        state.withLock { ($0.membership, $0.listener, $0.channels) = (nil, nil, [:]) }
+        state.withLock {
+            $0.membership = nil
+            $0.listener = nil
+            $0.channels = [:]
+        }
         viewsContinuation.finish()
         discoveryRequestsContinuation.finish()
         clockResetsContinuation.finish()
@@ -169,10 +190,16 @@ package final class PeerTransport: Sendable {
     var isObserver: Bool { configuration.handshake.role == .observer }
 
     /// Dials a member because a request is waiting for it. Only observers need this, because members stay connected to each other.
-    package func connect(to peer: PeerID) { if isObserver { membership?.handle(.command(.connect(to: peer))) } }
+    package func connect(to peer: PeerID) {
+        if isObserver {
+            membership?.handle(.command(.connect(to: peer)))
+        }
+    }
 
     /// Syncs member lists with a peer, typically because the two disagree about a key's placement.
-    package func synchronize(with peer: PeerID) { membership?.handle(.command(.sync(with: peer))) }
+    package func synchronize(with peer: PeerID) {
+        membership?.handle(.command(.sync(with: peer)))
+    }
 
     var membership: MembershipDriver? { state.withLock { $0.membership } }
 }
@@ -182,7 +209,8 @@ package final class PeerTransport: Sendable {
 extension PeerTransport {
     func perform(_ effect: GossipMachine.Effect) {
         switch effect {
-        case .dial(let id, let address, let expected, let limit): dial(id, address, expected, limit)
+        case .dial(let id, let address, let expected, let limit):
+            dial(id, address, expected, limit)
         case .send(let message, let peer, let id):
             guard let connection = id.flatMap({ directory.connection($0) }) ?? directory.connection(to: peer) else { return }
             countsState.withLock { $0.gossipSent += 1 }
@@ -191,8 +219,10 @@ extension PeerTransport {
             guard let connection = directory.connection(id) else { return }
             directory.retire(id)
             connection.close(goodbye)
-        case .resolve: discoveryRequestsContinuation.yield()
-        case .event(let event): onEvent(event) { self.view }
+        case .resolve:
+            discoveryRequestsContinuation.yield()
+        case .event(let event):
+            onEvent(event) { self.view }
         case .trace(let trace):
             if case .stoodStill(let duration) = trace {
                 countsState.withLock { $0.stalledNanoseconds += UInt64(max(0, duration.nanosecondsSaturating)) }
@@ -204,7 +234,9 @@ extension PeerTransport {
     /// Called after the gossip machine has handled an input.
     /// - Parameter view: The new member list, or `nil` if it is unchanged.
     func membershipDidStep(_ view: MembershipView?) {
-        if let view { viewsContinuation.yield(view) }
+        if let view {
+            viewsContinuation.yield(view)
+        }
         directory.changes.notify()
     }
 }

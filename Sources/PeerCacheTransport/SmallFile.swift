@@ -18,13 +18,19 @@ package enum SmallFile {
 
     /// Returns the file's contents, up to ``bytesMax`` bytes.
     package static func read(_ path: String) throws(ReadError) -> [UInt8] {
-        guard let file = fopen(path, "r") else { throw ReadError(description: String(cString: strerror(errno))) }
+        guard let file = fopen(path, "r") else {
+            throw ReadError(description: String(cString: strerror(errno)))
+        }
         defer { fclose(file) }
         var bytes: [UInt8] = []
         while bytes.count < bytesMax {
             let part = [UInt8](unsafeUninitializedCapacity: 1 << 14) { $1 = fread($0.baseAddress, 1, $0.count, file) }
-            if ferror(file) != 0 { throw ReadError(description: String(cString: strerror(errno))) }
-            if part.isEmpty { break }
+            if ferror(file) != 0 {
+                throw ReadError(description: String(cString: strerror(errno)))
+            }
+            if part.isEmpty {
+                break
+            }
             bytes += part
         }
         return bytes
@@ -33,7 +39,8 @@ package enum SmallFile {
     /// Returns a text file as UTF-8. Windows PowerShell writes UTF-16, so a file that starts with a UTF-16 byte-order mark is converted.
     /// The result omits that mark. Any other file is returned unchanged.
     package static func readText(_ path: String) throws(ReadError) -> [UInt8] {
-        let bytes = try read(path), isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
+        let bytes = try read(path)
+        let isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
         guard isLittleEndian || bytes.starts(with: [0xFE, 0xFF]) else { return bytes }
         let units = stride(from: 2, to: bytes.count - 1, by: 2).map { index in
             let unit = UInt16(bytes[index]) << 8 | UInt16(bytes[index + 1])

@@ -14,12 +14,15 @@ package final class TaskOwner: Sendable {
         var lastID: UInt64 = 0
         var isStopped = false
     }
+
     private let state = Lock(State())
 
     private let countMax: Int
 
     /// - Parameter countMax: The maximum number of concurrent tasks, including cancelled tasks that have not finished yet.
-    package init(countMax: Int) { self.countMax = countMax }
+    package init(countMax: Int) {
+        self.countMax = countMax
+    }
 
     /// Starts a task and returns an ID for ``cancel(_:)``, or returns `nil` if the peer has stopped or too many tasks are running.
     @discardableResult
@@ -44,7 +47,9 @@ package final class TaskOwner: Sendable {
         }
     }
 
-    package func cancel(_ id: UInt64) { state.withLock { $0.tasks[id] }?.cancel() }
+    package func cancel(_ id: UInt64) {
+        state.withLock { $0.tasks[id] }?.cancel()
+    }
 
     package var isStopped: Bool { state.withLock { $0.isStopped } }
 
@@ -56,6 +61,8 @@ package final class TaskOwner: Sendable {
             state.isStopped = true
             return Array(state.tasks.values)
         }
-        for task in tasks { task.cancel() }
+        for task in tasks {
+            task.cancel()
+        }
     }
 }

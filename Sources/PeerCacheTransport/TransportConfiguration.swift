@@ -38,8 +38,12 @@ package struct TransportConfiguration: Sendable {
     package var logger: Logger
 
     package init(
-        handshake: HandshakeConfiguration, settings: SettingsFingerprint, bind: PeerAddress, record: MemberRecord,
-        group: any EventLoopGroup, logger: Logger
+        handshake: HandshakeConfiguration,
+        settings: SettingsFingerprint,
+        bind: PeerAddress,
+        record: MemberRecord,
+        group: any EventLoopGroup,
+        logger: Logger
     ) {
         self.handshake = handshake
         self.settings = settings

@@ -34,7 +34,10 @@ struct Node: Sendable {
         // The peer comes first, so that it stops last.
         let services = ([peer, redis, StartupLogger(node: self)] as [any Service]).map {
             ServiceGroupConfiguration.ServiceConfiguration(
-                service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)
+                service: $0,
+                successTerminationBehavior: .gracefullyShutdownGroup,
+                failureTerminationBehavior: .gracefullyShutdownGroup
+            )
         }
         try await ServiceGroup(configuration: .init(services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)).run()
     }
@@ -49,13 +52,16 @@ private struct StartupLogger: Service {
         let peer = node.peer
         // Stop waiting if the node shuts down.
         try? await cancelWhenGracefulShutdown {
-            while !isListening { try await ClusterClock.sleep(for: .milliseconds(20)) }
+            while !isListening {
+                try await ClusterClock.sleep(for: .milliseconds(20))
+            }
             node.logger.info(
                 "Node is listening",
                 metadata: [
                     "peers": "\(peer.address ?? "none (proxy)")", "redis": "\(node.redis.address ?? "")",
                     "admin": "\(peer.adminAddress.map { "http://\($0)/" } ?? "disabled")",
-                ])
+                ]
+            )
             let clock = ContinuousClock()
             var lastWarning = clock.now
             while !peer.readiness.isReady {
@@ -65,13 +71,15 @@ private struct StartupLogger: Service {
                 let reasons = OptionNames.replacingProperties(in: peer.readiness.reasons.joined(separator: "; "))
                 node.logger.warning("Node is not ready yet", metadata: ["reasons": "\(reasons)"])
             }
-            let snapshot = peer.snapshot(), others = snapshot.members.filter { $0.id != snapshot.id && $0.status == "alive" }
+            let snapshot = peer.snapshot()
+            let others = snapshot.members.filter { $0.id != snapshot.id && $0.status == "alive" }
             node.logger.info(
                 "Startup complete; the node is ready",
                 metadata: [
                     "found":
                         "\(others.isEmpty ? "no other peers; running as a single node" : others.map(\.address).joined(separator: ", "))"
-                ])
+                ]
+            )
         }
         try? await gracefulShutdown()
     }

@@ -20,7 +20,8 @@ struct NodeCommand: AsyncParsableCommand {
             Every option can also be set as an environment variable, for example PEERCACHE_SECRET_FILE for --secret-file. Options take \
             precedence. On SIGTERM or Ctrl-C, the node hands off its data to other peers and then exits.
             """,
-        version: NodeVersion.description)
+        version: NodeVersion.description
+    )
 
     @Option(help: .init("The address to listen on for other peers. Default: 127.0.0.1:7600.", valueName: "host:port"))
     var bind: [String] = []
@@ -67,7 +68,9 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(
         help: .init(
             "Maximum value size, up to 64MB and 3/32 of --memory. Must match on all peers. Default: 8MB (6MB with the default --memory).",
-            valueName: "size"))
+            valueName: "size"
+        )
+    )
     var valueMax: [String] = []
 
     @Option(help: .init("This node's zone. Replicas of a key are placed in different zones if possible.", valueName: "name"))
@@ -79,7 +82,8 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(
         help: .init(
             "Another region's name and address, such as us=cache.us.example.com:7600. Writing a key here invalidates it there.",
-            valueName: "name=host:port,…")
+            valueName: "name=host:port,…"
+        )
     )
     var otherRegion: [String] = []
 
@@ -100,7 +104,10 @@ struct NodeCommand: AsyncParsableCommand {
 
     @Option(
         help: .init(
-            "The TTL of values that clients set without an expiry, for example 10m or 1h30m. Default: until evicted.", valueName: "time"))
+            "The TTL of values that clients set without an expiry, for example 10m or 1h30m. Default: until evicted.",
+            valueName: "time"
+        )
+    )
     var ttl: [String] = []
 
     @Option(help: .init("A Redis server that keeps values across full restarts: redis://user:password@host:6379/0.", valueName: "url"))
@@ -118,7 +125,9 @@ struct NodeCommand: AsyncParsableCommand {
     @Option(
         help: .init(
             "How many peers must join before a new cluster serves strict caches. Use over half the cluster. Must match on all peers.",
-            valueName: "count"))
+            valueName: "count"
+        )
+    )
     var minimumPeers: [String] = []
 
     @Option(help: .init("trace, debug, info, notice, warning, error or critical. Default: info.", valueName: "level"))
@@ -160,13 +169,22 @@ struct NodeCommand: AsyncParsableCommand {
         // In `validate()`, this check would hide the parser's error for a misspelt option, because the option's value would count as stray.
         guard strayArguments.isEmpty else {
             throw ValidationError(
-                "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value.")
+                "Unexpected argument. Separate the items of a list with commas, not spaces, and give --hide-keys no value."
+            )
         }
         LoggingSystem.bootstrap { OptionNamingLogHandler(base: StreamLogHandler.standardError(label: $0)) }
         let settings = settings(environment: ProcessInfo.processInfo.environment, logger: Logger(label: "peercache"))
         let node: Node
-        do { node = try Node(settings) } catch { throw ValidationError(OptionNames.message(for: error, settings: settings)) }
-        do { try await node.run() } catch { throw RunError(description: OptionNames.message(for: error, settings: settings)) }
+        do {
+            node = try Node(settings)
+        } catch {
+            throw ValidationError(OptionNames.message(for: error, settings: settings))
+        }
+        do {
+            try await node.run()
+        } catch {
+            throw RunError(description: OptionNames.message(for: error, settings: settings))
+        }
     }
 
     /// An error that stops a node even though its settings are valid, for example because a port is in use.

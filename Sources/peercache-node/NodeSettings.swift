@@ -12,7 +12,8 @@ extension Settings {
             let configuration = try CachePeerConfiguration(self)
             if configuration.role == .observer, text("peers") == nil, text("dns") == nil {
                 throw Self.configurationError(
-                    "a proxy stores no data, so it needs peers. Set \(displayName("peers")) or \(displayName("dns"))")
+                    "a proxy stores no data, so it needs peers. Set \(displayName("peers")) or \(displayName("dns"))"
+                )
             }
             let host = configuration.bind.host
             guard configuration.security != nil || Self.isLoopback(host) else {
@@ -24,7 +25,8 @@ extension Settings {
             if let admin = configuration.admin, admin.token == nil, !Self.isLoopback(admin.host) {
                 throw Self.configurationError(
                     "the admin page at \(admin.host) is exposed to other machines, but no token is set. Write one to a file "
-                        + "(openssl rand -hex 16) and pass it with \(displayName("adminTokenFile")); or use 127.0.0.1")
+                        + "(openssl rand -hex 16) and pass it with \(displayName("adminTokenFile")); or use 127.0.0.1"
+                )
             }
             return configuration
         }
@@ -33,16 +35,20 @@ extension Settings {
     func redisPort(_ peer: CachePeer) throws -> RedisPort {
         guard let address = try endpoint("redis") else {
             throw Self.configurationError(
-                "\(displayName("redis")) is missing. Set it to the address for Redis clients, for example 127.0.0.1:6379")
+                "\(displayName("redis")) is missing. Set it to the address for Redis clients, for example 127.0.0.1:6379"
+            )
         }
         let password = try secret("redisPassword", byteOrderMark: .tolerated)
         guard password != nil || Self.isLoopback(address.host) else {
             throw Self.configurationError(
                 "the Redis port at \(address.host) is exposed to other machines, but no password is set. Write one to a file "
-                    + "(openssl rand -hex 16) and pass it with \(displayName("redisPasswordFile")); or use 127.0.0.1")
+                    + "(openssl rand -hex 16) and pass it with \(displayName("redisPasswordFile")); or use 127.0.0.1"
+            )
         }
         var options = CacheOptions(ttl: try duration("ttl"), keysAreSecret: try flag("hideKeys"))
-        if let copies = try number("copies", 1...7) { options.copies = copies }
+        if let copies = try number("copies", 1...7) {
+            options.copies = copies
+        }
         let databases = try databaseNames.map { RedisPort.Database(cache: $0, options: options) }
         return try RedisPort(peer, host: address.host, port: address.port, password: password, databases: databases)
     }
@@ -50,8 +56,12 @@ extension Settings {
     /// The cache name of each Redis database. A single number sets the number of databases, like the `databases` directive of Redis.
     var databaseNames: [String] {
         get throws(PeerCacheError) {
-            guard let text = text("databases") else { return RedisPort.Database.standard.map(\.cache) }
-            if Int(text) != nil, let count = try number("databases", 1...1024) { return (0..<count).map { "redis-\($0)" } }
+            guard let text = text("databases") else {
+                return RedisPort.Database.standard.map(\.cache)
+            }
+            if Int(text) != nil, let count = try number("databases", 1...1024) {
+                return (0..<count).map { "redis-\($0)" }
+            }
             let names = identifiers("databases")
             guard names.allSatisfy({ 1...128 ~= $0.utf8.count }) else {
                 throw invalidValueError("databases", "use comma-separated cache names of 1...128 bytes, or the number of databases")
@@ -74,7 +84,8 @@ extension Settings {
     private func duration(_ name: String) throws(PeerCacheError) -> Duration? {
         guard let text = text(name) else { return nil }
         let units: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
-        var seconds = 0, rest = Substring(text.filter { !$0.isWhitespace })
+        var seconds = 0
+        var rest = Substring(text.filter { !$0.isWhitespace })
         while !rest.isEmpty {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             rest = rest.dropFirst(digits.count)
@@ -83,7 +94,9 @@ extension Settings {
             }
             seconds += count * unit
         }
-        guard (1...4 * 365 * 86_400).contains(seconds) else { throw invalidValueError(name, "use 1s to 1460d") }
+        guard (1...4 * 365 * 86_400).contains(seconds) else {
+            throw invalidValueError(name, "use 1s to 1460d")
+        }
         return .seconds(seconds)
     }
 

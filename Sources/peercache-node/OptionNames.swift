@@ -23,12 +23,18 @@ enum OptionNames {
         ("`otherRegions`", "--other-region"), ("`identity.zone`", "--zone"),
     ]
 
-    static func replacingProperties(in text: String) -> String { properties.reduce(text) { $0.replacing($1.swift, with: $1.node) } }
+    static func replacingProperties(in text: String) -> String {
+        properties.reduce(text) { $0.replacing($1.swift, with: $1.node) }
+    }
 
     static func message(for error: any Error, settings: Settings) -> String {
-        guard let error = error as? PeerCacheError else { return "\(error)" }
+        guard let error = error as? PeerCacheError else {
+            return "\(error)"
+        }
         var message = replacingProperties(in: error.message)
-        if let underlying = error.underlying, !message.contains("\(underlying)") { message += " (\(underlying))" }
+        if let underlying = error.underlying, !message.contains("\(underlying)") {
+            message += " (\(underlying))"
+        }
         let candidates = subjects + [("security", tlsSetting(in: message, settings))]
         guard let (prefix, setting) = candidates.first(where: { message.hasPrefix($0.prefix + " ") || message.hasPrefix($0.prefix + ":") })
         else { return message }
@@ -73,7 +79,9 @@ struct OptionNamingLogHandler: LogHandler {
 
     func log(event: LogEvent) {
         var event = event
-        if event.message.description.contains("`") { event.message = "\(OptionNames.replacingProperties(in: event.message.description))" }
+        if event.message.description.contains("`") {
+            event.message = "\(OptionNames.replacingProperties(in: event.message.description))"
+        }
         base.log(event: event)
     }
 }

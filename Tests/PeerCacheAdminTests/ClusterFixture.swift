@@ -8,12 +8,25 @@ import PeerCacheTesting
 
 /// Sample cluster states for testing the admin pages.
 enum ClusterFixture: String, CaseIterable, Sendable {
-    case three, fifty, dead, deploy, divided, alone, empty, names, failing, full, advised, nodes
+    case three
+    case fifty
+    case dead
+    case deploy
+    case divided
+    case alone
+    case empty
+    case names
+    case failing
+    case full
+    case advised
+    case nodes
 
     var status: ClusterStatus {
         switch self {
-        case .three: return cluster(3)
-        case .fifty: return cluster(50)
+        case .three:
+            return cluster(3)
+        case .fifty:
+            return cluster(50)
         case .dead:
             var status = cluster(5)
             status.members[2].markDead(cause: .crashed, seconds: 34)
@@ -32,21 +45,31 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             status.members[5].reported = nil
             status.members[5].secondsSinceDeparture = 40
             status.members[11].updateStatus { status in
-                (status.reasons, status.unsettled, status.seconds) = (["1365 slots are being gathered"], 1365, 8)
-                (status.storeBytes, status.entries) = (status.storeBytes / 12, status.entries / 12)
+                status.reasons = ["1365 slots are being gathered"]
+                status.unsettled = 1365
+                status.seconds = 8
+                status.storeBytes = status.storeBytes / 12
+                status.entries = status.entries / 12
             }
             return status
         case .divided:
             var status = cluster(6)
-            for index in 3..<6 { status.members[index].updateStatus { $0.digest = "77aa12ee01c3f5d0" } }
+            for index in 3..<6 {
+                status.members[index].updateStatus { $0.digest = "77aa12ee01c3f5d0" }
+            }
             return status
-        case .alone: return cluster(1)
+        case .alone:
+            return cluster(1)
         case .empty:
             var status = cluster(3)
             for index in status.members.indices {
                 status.members[index].updateStatus { status in
-                    (status.caches, status.hotKeys, status.readTrend, status.loadTrend) = ([], [], [], [])
-                    (status.storeBytes, status.entries) = (65_536, 0)
+                    status.caches = []
+                    status.hotKeys = []
+                    status.readTrend = []
+                    status.loadTrend = []
+                    status.storeBytes = 65_536
+                    status.entries = 0
                 }
             }
             return status
@@ -71,7 +94,10 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                     for cache in 0..<2 {
                         status.caches[cache].loadErrors = status.caches[cache].loads / 3
                         status.caches[cache].failure = .init(
-                            text: "connection refused\nby 10.0.0.7:5432, try \(index)", seconds: 120, staleSeconds: 3_480 + cache)
+                            text: "connection refused\nby 10.0.0.7:5432, try \(index)",
+                            seconds: 120,
+                            staleSeconds: 3_480 + cache
+                        )
                     }
                 }
             }
@@ -80,7 +106,9 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             var status = cluster(3)
             for index in status.members.indices {
                 status.members[index].updateStatus { status in
-                    (status.storeBytes, status.hitsLostByHalf, status.hitsGainedByDouble) = (status.storeLimit, 9_000, 14_000)
+                    status.storeBytes = status.storeLimit
+                    status.hitsLostByHalf = 9_000
+                    status.hitsGainedByDouble = 14_000
                     status.caches[0].misses += 20_000
                     status.caches[1].costs = .init(readSeconds: 900, loadSeconds: 4, isUseless: true)
                 }
@@ -95,11 +123,20 @@ enum ClusterFixture: String, CaseIterable, Sendable {
                 status.members[index].updateStatus { status in
                     status.caches = (0..<16).map { number in
                         var cache = PeerStatus.Cache.sample(
-                            "redis-\(number)", reads: number == 5 ? 9_000 : 0, near: 0, loads: 0, entries: number == 5 ? 800 : 0, size: 300)
-                        (cache.hasLoader, cache.isIrreplaceable, cache.evictions) = (false, false, number == 5 && index == 1 ? 420 : 0)
+                            "redis-\(number)",
+                            reads: number == 5 ? 9_000 : 0,
+                            near: 0,
+                            loads: 0,
+                            entries: number == 5 ? 800 : 0,
+                            size: 300
+                        )
+                        cache.hasLoader = false
+                        cache.isIrreplaceable = false
+                        cache.evictions = number == 5 && index == 1 ? 420 : 0
                         return cache
                     }
-                    (status.evictions, status.hotKeys) = (index == 1 ? 420 : 0, [])
+                    status.evictions = index == 1 ? 420 : 0
+                    status.hotKeys = []
                     status.redisClients = .init(clients: 10 + index, clientsMax: 4096, commandsPerSecond: 150)
                 }
             }
@@ -109,13 +146,19 @@ enum ClusterFixture: String, CaseIterable, Sendable {
             var status = cluster(3)
             for index in status.members.indices {
                 status.members[index].updateStatus { status in
-                    (status.storeBytes, status.evictions) = (status.storeLimit, 30_000)
+                    status.storeBytes = status.storeLimit
+                    status.evictions = 30_000
                     let writes = status.caches[1].misses + 60_000
-                    (status.caches[1].near, status.caches[1].own, status.caches[1].peer, status.caches[1].misses) = (0, 100, 200, writes)
-                    (status.caches[1].loads, status.caches[1].bytes, status.caches[1].evictions) = (
-                        writes, status.storeLimit * 9 / 10, 29_000
-                    )
-                    (status.caches[2].evictions, status.caches[2].isIrreplaceable, status.caches[2].keysAreSecret) = (90, true, true)
+                    status.caches[1].near = 0
+                    status.caches[1].own = 100
+                    status.caches[1].peer = 200
+                    status.caches[1].misses = writes
+                    status.caches[1].loads = writes
+                    status.caches[1].bytes = status.storeLimit * 9 / 10
+                    status.caches[1].evictions = 29_000
+                    status.caches[2].evictions = 90
+                    status.caches[2].isIrreplaceable = true
+                    status.caches[2].keysAreSecret = true
                 }
             }
             return status
@@ -124,33 +167,81 @@ enum ClusterFixture: String, CaseIterable, Sendable {
 
     private func cluster(_ count: Int) -> ClusterStatus {
         var random = SeededRandom(seed: 7)
-        func about(_ value: Double) -> Double { value * (0.8 + 0.4 * Double(random.next() % 1000) / 1000) }
+        func about(_ value: Double) -> Double {
+            value * (0.8 + 0.4 * Double(random.next() % 1000) / 1000)
+        }
         let members = (0..<count).map { index -> ClusterStatus.Member in
             let id = PeerID(high: UInt64(index + 1) &* 0x9E37_79B9_7F4A_7C15, low: UInt64(index + 1)).description
-            let address = "10.0.\(index / 16).\(10 + index):7600", zone = ["eu-1a", "eu-1b", "eu-1c"][index % 3]
+            let address = "10.0.\(index / 16).\(10 + index):7600"
+            let zone = ["eu-1a", "eu-1b", "eu-1c"][index % 3]
             let users = PeerStatus.Cache.sample(
-                "users", reads: about(90_000), near: 0.71, loads: 0.012, entries: Int(about(41_000)), size: 420)
+                "users",
+                reads: about(90_000),
+                near: 0.71,
+                loads: 0.012,
+                entries: Int(about(41_000)),
+                size: 420
+            )
             let products = PeerStatus.Cache.sample(
-                "products", reads: about(38_000), near: 0.42, loads: 0.031, entries: Int(about(90_000)), size: 1100)
+                "products",
+                reads: about(38_000),
+                near: 0.42,
+                loads: 0.031,
+                entries: Int(about(90_000)),
+                size: 1100
+            )
             let sessions = PeerStatus.Cache.sample(
-                "sessions", reads: about(12_000), near: 0, loads: 0, entries: Int(about(18_000)), size: 260)
+                "sessions",
+                reads: about(12_000),
+                near: 0,
+                loads: 0,
+                entries: Int(about(18_000)),
+                size: 260
+            )
             let reported = PeerStatus(
-                id: id, name: "web-\(index + 1)", zone: zone, address: address, seconds: 96_000, reasons: [], digest: "1f00c4d2a9b37e55",
-                digestSeconds: 5400, ownedSlots: Slot.count / count, unsettled: 0, owed: 0, dirty: 0, silent: 0,
-                storeBytes: Int(about(105)) << 20, storeLimit: 192 << 20, entries: users.entries + products.entries + sessions.entries,
-                nearEntries: Int(about(9000)), connections: count - 1, loadersRunning: Int(about(4)), residentBytes: Int(about(310)) << 20,
-                window: 60, processor: about(0.34), loopDelay: about(0.9), evictions: UInt64(about(1200)),
+                id: id,
+                name: "web-\(index + 1)",
+                zone: zone,
+                address: address,
+                seconds: 96_000,
+                reasons: [],
+                digest: "1f00c4d2a9b37e55",
+                digestSeconds: 5400,
+                ownedSlots: Slot.count / count,
+                unsettled: 0,
+                owed: 0,
+                dirty: 0,
+                silent: 0,
+                storeBytes: Int(about(105)) << 20,
+                storeLimit: 192 << 20,
+                entries: users.entries + products.entries + sessions.entries,
+                nearEntries: Int(about(9000)),
+                connections: count - 1,
+                loadersRunning: Int(about(4)),
+                residentBytes: Int(about(310)) << 20,
+                window: 60,
+                processor: about(0.34),
+                loopDelay: about(0.9),
+                evictions: UInt64(about(1200)),
                 caches: [users, products, sessions],
                 cachesLeftOut: 0,
                 hotKeys: [("users", "1", 0.061), ("products", "4711", 0.034), ("users", "93012", 0.012), ("sessions", "c81e728d", 0.004)]
                     .map {
                         PeerStatus.HotKey(cache: $0, key: $1, share: $2, readsPerSecond: about(2300 * $2))
                     },
-                readTrend: (0..<60).map { UInt64(about(23_000 + 60 * Double($0))) }, loadTrend: (0..<60).map { _ in UInt64(about(360)) })
+                readTrend: (0..<60).map { UInt64(about(23_000 + 60 * Double($0))) },
+                loadTrend: (0..<60).map { _ in UInt64(about(360)) }
+            )
             return ClusterStatus.Member(
-                id: id, name: reported.name, address: address, zone: zone, status: .alive, uptimeSeconds: 96_000,
+                id: id,
+                name: reported.name,
+                address: address,
+                zone: zone,
+                status: .alive,
+                uptimeSeconds: 96_000,
                 ownedSlots: reported.ownedSlots,
-                reported: reported)
+                reported: reported
+            )
         }
         return ClusterStatus(cluster: "shop", me: members[0].id, members: members)
     }
@@ -163,12 +254,26 @@ extension PeerStatus.Cache {
             durations[index] = UInt64(reads * (1 - near) * share)
         }
         var loaders = [UInt64](repeating: 0, count: DurationBuckets.loads.labels.count)
-        for (index, share) in [0.55, 0.3, 0.1, 0.04, 0.01].enumerated() { loaders[index] = UInt64(reads * loads * share) }
+        for (index, share) in [0.55, 0.3, 0.1, 0.04, 0.01].enumerated() {
+            loaders[index] = UInt64(reads * loads * share)
+        }
         return PeerStatus.Cache(
-            name: name, isStrict: name == "sessions", copies: name == "sessions" ? 3 : 2, near: UInt64(reads * near),
-            own: UInt64(reads * (1 - near) * 0.33), peer: UInt64(reads * (1 - near) * 0.64), misses: UInt64(reads * (1 - near) * 0.03),
-            loads: UInt64(reads * loads), loadErrors: 0, refused: 0, writes: UInt64(reads * 0.02), reads: durations, loaders: loaders,
-            entries: entries, bytes: entries * size)
+            name: name,
+            isStrict: name == "sessions",
+            copies: name == "sessions" ? 3 : 2,
+            near: UInt64(reads * near),
+            own: UInt64(reads * (1 - near) * 0.33),
+            peer: UInt64(reads * (1 - near) * 0.64),
+            misses: UInt64(reads * (1 - near) * 0.03),
+            loads: UInt64(reads * loads),
+            loadErrors: 0,
+            refused: 0,
+            writes: UInt64(reads * 0.02),
+            reads: durations,
+            loaders: loaders,
+            entries: entries,
+            bytes: entries * size
+        )
     }
 }
 
@@ -180,6 +285,10 @@ extension ClusterStatus.Member {
     }
 
     mutating func markDead(cause: DeathCause, seconds: Int) {
-        (status, self.cause, secondsSinceDeparture, reported, ownedSlots) = (.dead, cause, seconds, nil, 0)
+        status = .dead
+        self.cause = cause
+        secondsSinceDeparture = seconds
+        reported = nil
+        ownedSlots = 0
     }
 }

@@ -11,8 +11,12 @@ extension CachePeer {
     }
 
     /// Returns whether this peer owns a key of the named cache.
-    func owns(_ key: [UInt8], of cache: String) -> Bool { engine.caches[cache].map { cluster.routing.isOwned($0.hash(key)) } ?? false }
+    func owns(_ key: [UInt8], of cache: String) -> Bool {
+        engine.caches[cache].map { cluster.routing.isOwned($0.hash(key)) } ?? false
+    }
 }
 
 /// The simulation's virtual time since `start`.
-func elapsed(since start: Int64) -> Duration { .nanoseconds(ClusterClock.monotonicNanoseconds - start) }
+func elapsed(since start: Int64) -> Duration {
+    .nanoseconds(ClusterClock.monotonicNanoseconds - start)
+}

@@ -15,16 +15,21 @@ import Testing
         _ = peer.singleton("a") {}
         _ = peer.channel("a", message: Int.self)
         let path = #filePath.replacing(/Tests.PeerCacheCoordinationTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
-        let page = try String(contentsOfFile: path, encoding: .utf8), metrics = peer.statistics.pluginMetrics
+        let page = try String(contentsOfFile: path, encoding: .utf8)
+        let metrics = peer.statistics.pluginMetrics
         #expect(metrics.count == 13)
-        for metric in metrics { #expect(page.contains("`\(metric.name)`"), "\(metric.name)") }
+        for metric in metrics {
+            #expect(page.contains("`\(metric.name)`"), "\(metric.name)")
+        }
     }
 
     @Test func swiftMetricsReceivesTheMetricsOfFeaturesThatAreAddedLater() async throws {
         let metrics = TestMetrics()
         try await withTestCluster(1, configure: { $0.metricsFactory = metrics }) { cluster in
             let limiter = cluster.peers[0].rateLimiter("logins", key: Int.self, limit: 2, per: .hours(1))
-            for _ in 0..<5 { _ = await limiter.take(1) }
+            for _ in 0..<5 {
+                _ = await limiter.take(1)
+            }
             let labels = [("cluster", "test"), ("limiter", "logins")]
             try await eventually("the denials are reported") {
                 (try? metrics.expectCounter("peercache_rate_limit_denied_total", labels))?.totalValue == 3

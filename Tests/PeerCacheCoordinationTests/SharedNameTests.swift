@@ -12,7 +12,9 @@ import Testing
     private func expectOneWarning(containing text: String, first: (CachePeer) -> Void, second: (CachePeer) -> Void) throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
-        func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning") } }
+        func warnings() -> [String] {
+            log.lines.filter { $0.hasPrefix("warning") }
+        }
         first(peer)
         first(peer)
         #expect(warnings().isEmpty)
@@ -26,35 +28,40 @@ import Testing
         try expectOneWarning(
             containing: "memoryMax",
             first: { peer in _ = logins(peer) },
-            second: { peer in _ = peer.rateLimiter("logins", key: String.self, limit: 5, per: .minutes(1), memoryMax: .megabytes(3)) })
+            second: { peer in _ = peer.rateLimiter("logins", key: String.self, limit: 5, per: .minutes(1), memoryMax: .megabytes(3)) }
+        )
     }
 
     @Test func limiterKeyTypeIsCompared() throws {
         try expectOneWarning(
             containing: "Int",
             first: { peer in _ = logins(peer) },
-            second: { peer in _ = peer.rateLimiter("logins", key: Int.self, limit: 5, per: .minutes(1)) })
+            second: { peer in _ = peer.rateLimiter("logins", key: Int.self, limit: 5, per: .minutes(1)) }
+        )
     }
 
     @Test func singletonShutdownTimeoutIsCompared() throws {
         try expectOneWarning(
             containing: "same name",
             first: { peer in _ = peer.singleton("job") {} },
-            second: { peer in _ = peer.singleton("job", shutdownTimeout: .zero) {} })
+            second: { peer in _ = peer.singleton("job", shutdownTimeout: .zero) {} }
+        )
     }
 
     @Test func channelMessageTypeIsCompared() throws {
         try expectOneWarning(
             containing: "Int",
             first: { peer in _ = peer.channel("news", message: String.self) },
-            second: { peer in _ = peer.channel("news", message: Int.self) })
+            second: { peer in _ = peer.channel("news", message: Int.self) }
+        )
     }
 
     @Test func channelCodecIsCompared() throws {
         try expectOneWarning(
             containing: "codec",
             first: { peer in _ = peer.channel("news", message: String.self) },
-            second: { peer in _ = peer.channel("news", message: String.self, codec: .utf8) })
+            second: { peer in _ = peer.channel("news", message: String.self, codec: .utf8) }
+        )
     }
 
     @Test func cacheBatchSizeIsCompared() throws {

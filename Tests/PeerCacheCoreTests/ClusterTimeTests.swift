@@ -6,7 +6,8 @@ import Testing
 
 /// Tests how peers keep the cluster time and resolve disagreements about it.
 @Suite(.parallel) struct ClusterTimeTests {
-    private static let second: Int64 = 1_000_000_000, wall: UInt64 = 1_700_000_000_000
+    private static let second: Int64 = 1_000_000_000
+    private static let wall: UInt64 = 1_700_000_000_000
 
     /// A simulated peer.
     private struct Peer {
@@ -22,19 +23,28 @@ import Testing
         init(_ number: UInt64, ahead: Int64 = 0, members: Int = 1, hasJustStarted: Bool = false) {
             id = PeerID(high: number, low: number)
             time = ClusterTime(
-                now: 0, wallMilliseconds: UInt64(Int64(ClusterTimeTests.wall) + ahead), ageMilliseconds: hasJustStarted ? 0 : 3_600_000)
+                now: 0,
+                wallMilliseconds: UInt64(Int64(ClusterTimeTests.wall) + ahead),
+                ageMilliseconds: hasJustStarted ? 0 : 3_600_000
+            )
             self.members = members
         }
 
-        func milliseconds(at now: Int64) -> Int64 { Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000 }
+        func milliseconds(at now: Int64) -> Int64 {
+            Int64(time.reading(at: now) >> 16) - Int64(ClusterTimeTests.wall) - now / 1_000_000
+        }
 
         /// Processes another peer's hello, and moves this peer's time backwards if that is required.
         mutating func handshake(_ other: Peer, at now: Int64) -> ClusterTime.HandshakeResult {
             let wall = wall + UInt64(now / 1_000_000)
             let result = time.handleHello(
-                other.id, other.time.reading(at: now), weight: other.time.weight(members: other.members, at: now), members: members,
+                other.id,
+                other.time.reading(at: now),
+                weight: other.time.weight(members: other.members, at: now),
+                members: members,
                 at: now,
-                wall: { wall })
+                wall: { wall }
+            )
             if result == .mustRestart {
                 restarts += 1
                 expect(time.restart(at: now), true)
@@ -61,7 +71,8 @@ import Testing
     @Test func newcomerAdoptsTimeOfRunningPeer() {
         for ahead in [-86_400_000, -11_000, 11_000, 86_400_000] as [Int64] {
             for members in [1, 5] {
-                var running = Peer(1, members: members), newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
+                var running = Peer(1, members: members)
+                var newcomer = Peer(2, ahead: ahead, hasJustStarted: true)
                 let results = Self.handshake(&running, &newcomer, at: Self.second)
                 #expect(results == (ahead > 0 ? [.rejected, .mustRestart] : [.accepted, .accepted]))
                 #expect([running, newcomer].map { $0.milliseconds(at: Self.second) } == [0, 0], "\(ahead) ms ahead")
@@ -70,7 +81,8 @@ import Testing
     }
 
     @Test func newcomerThatIsBehindAdoptsTimeOfOtherNewcomer() {
-        var one = Peer(1, hasJustStarted: true), other = Peer(2, ahead: 60_000, hasJustStarted: true)
+        var one = Peer(1, hasJustStarted: true)
+        var other = Peer(2, ahead: 60_000, hasJustStarted: true)
         #expect(Self.handshake(&one, &other, at: 0) == [.accepted, .accepted])
         #expect([one, other].map { $0.milliseconds(at: 0) } == [60_000, 60_000])
     }
@@ -82,11 +94,21 @@ import Testing
             var others = (1...UInt64(left)).map { Peer($0, members: left) }
             var paused = Peer(9, ahead: -600_000, members: left + 1)
             for round in 0...12 {
-                if round == 5 { paused.members = 1 }
-                if round == 8 { paused.wall = Self.wall } else if round == 0 { paused.wall -= 600_000 }
-                for index in others.indices { _ = Self.handshake(&others[index], &paused, at: Int64(round) * 5 * Self.second) }
+                if round == 5 {
+                    paused.members = 1
+                }
+                if round == 8 {
+                    paused.wall = Self.wall
+                } else if round == 0 {
+                    paused.wall -= 600_000
+                }
+                for index in others.indices {
+                    _ = Self.handshake(&others[index], &paused, at: Int64(round) * 5 * Self.second)
+                }
             }
-            for other in others { #expect(other.restarts == 0 && other.milliseconds(at: 60 * Self.second) == 0, "\(left) others") }
+            for other in others {
+                #expect(other.restarts == 0 && other.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+            }
             #expect(paused.restarts == 0 && paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
         }
     }
@@ -96,15 +118,21 @@ import Testing
     @Test func singlePeerNeverChangesTimeOfMajority() {
         for seed in Seeds.chosen(1...500) {
             var random = SeededRandom(seed: seed)
-            func shift() -> Int64 { Int64.random(in: -1...1, using: &random) * Int64.random(in: 0...100_000_000, using: &random) }
+            func shift() -> Int64 {
+                Int64.random(in: -1...1, using: &random) * Int64.random(in: 0...100_000_000, using: &random)
+            }
             let count = Int.random(in: 2...5, using: &random)
             var cluster = (1...UInt64(count)).map { Peer($0, members: count) }
             var wrong = Peer(9, ahead: shift(), hasJustStarted: Bool.random(using: &random))
             for round in 0...20 {
                 let step = shift()
-                for index in cluster.indices { cluster[index].wall = UInt64(Int64(Self.wall) + step) }
+                for index in cluster.indices {
+                    cluster[index].wall = UInt64(Int64(Self.wall) + step)
+                }
                 wrong.wall = UInt64(Int64(Self.wall) + shift())
-                for index in cluster.indices { _ = Self.handshake(&cluster[index], &wrong, at: Int64(round) * 5 * Self.second) }
+                for index in cluster.indices {
+                    _ = Self.handshake(&cluster[index], &wrong, at: Int64(round) * 5 * Self.second)
+                }
             }
             let now = 100 * Self.second
             for peer in cluster {
@@ -116,9 +144,12 @@ import Testing
 
     @Test func inATiePeerYieldsIfItsWallClockAgreesWithOtherPeer() {
         for ahead in [-60_000, 60_000] as [Int64] {
-            var right = Peer(1), wrong = Peer(2, ahead: ahead)
+            var right = Peer(1)
+            var wrong = Peer(2, ahead: ahead)
             wrong.wall = UInt64(Int64(Self.wall) + ahead)
-            for round in 0...10 { #expect(Self.handshake(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected]) }
+            for round in 0...10 {
+                #expect(Self.handshake(&right, &wrong, at: Int64(round) * 5 * Self.second) == [.rejected, .rejected])
+            }
             wrong.wall = Self.wall
             _ = Self.handshake(&right, &wrong, at: 55 * Self.second)
             #expect([right, wrong].map { $0.milliseconds(at: 55 * Self.second) } == [0, 0])

@@ -16,7 +16,9 @@ import PeerCacheTestTraits
 
     @Test func fullCounterCarriesIntoMilliseconds() {
         var clock = HybridLogicalClock()
-        for _ in 0...70_000 { _ = clock.tick(wallMilliseconds: 5) }
+        for _ in 0...70_000 {
+            _ = clock.tick(wallMilliseconds: 5)
+        }
         #expect(clock.last >> 16 == 6)
     }
 

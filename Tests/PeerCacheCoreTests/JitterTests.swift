@@ -5,13 +5,15 @@ import PeerCacheTestTraits
 /// Tests how `Jitter` shortens TTLs.
 @Suite(.parallel) struct JitterTests {
     @Test func shortenedTTLsAreSpreadEvenlyWithinShare() {
-        let ttl = Duration.seconds(1000), jitter = Jitter(0.1)
+        let ttl = Duration.seconds(1000)
+        let jitter = Jitter(0.1)
         let ttls = (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) }
         #expect(ttls.allSatisfy { $0 <= ttl && $0 >= .seconds(900) })
         #expect(ttls.allSatisfy { $0.components.attoseconds % 1_000_000_000_000_000 == 0 }, "requests carry whole milliseconds")
         // The distribution is uniform, so each tenth of the range gets about a tenth of the TTLs.
         for tenth in 0..<10 {
-            let from = Duration.seconds(900 + 10 * tenth), count = ttls.count { $0 >= from && $0 < from + .seconds(10) }
+            let from = Duration.seconds(900 + 10 * tenth)
+            let count = ttls.count { $0 >= from && $0 < from + .seconds(10) }
             #expect(50...150 ~= count, "\(count) TTLs end in decile \(tenth)")
         }
         #expect(ttls == (0..<1000).map { jitter.shorten(ttl, hash: UInt64($0), clock: 7) })

@@ -9,8 +9,13 @@ import PeerCacheTestTraits
 
 /// Tests the outbox, which queues changes until their destination has acknowledged them.
 @Suite(.parallel) struct OutboxTests {
-    private func key(_ number: Int, cache: UInt16 = 0) -> OwnedKey { OwnedKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8)) }
-    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+    private func key(_ number: Int, cache: UInt16 = 0) -> OwnedKey {
+        OwnedKey(cache: CacheIndex(cache), bytes: Array("\(number)".utf8))
+    }
+
+    private func stamp(_ clock: UInt64) -> Stamp {
+        Stamp(clock: clock, origin: 1)
+    }
 
     @Test func keyIsCoveredUntilItsLastChangeIsAcknowledged() {
         var outbox = Outbox(bytesMax: 10_000)
@@ -53,8 +58,11 @@ import PeerCacheTestTraits
 
     @Test func unacknowledgedBatchIsSentAgain() {
         var outbox = Outbox(bytesMax: 1_000_000)
-        for number in 0..<300 { outbox.enqueue(key(number), hash: 1, stamp(UInt64(number + 1))) }
-        var acknowledged: Set<OwnedKey> = [], isLost = true
+        for number in 0..<300 {
+            outbox.enqueue(key(number), hash: 1, stamp(UInt64(number + 1)))
+        }
+        var acknowledged: Set<OwnedKey> = []
+        var isLost = true
         while case let batch = outbox.nextBatch(), !batch.isEmpty {
             #expect(batch.changes.count <= Outbox.batchMax)
             if isLost {
@@ -101,7 +109,9 @@ import PeerCacheTestTraits
     @Test func tooManyKeysCollapseIntoOneClearPerCache() {
         var outbox = Outbox(bytesMax: 10_000)
         var number = 0
-        while outbox.enqueue(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) { number += 1 }
+        while outbox.enqueue(key(number, cache: UInt16(number % 2)), hash: 1, stamp(UInt64(number + 1))) {
+            number += 1
+        }
         #expect(10...100 ~= number)
         #expect(outbox.covers(key(9999)) && outbox.covers(key(9999, cache: 1)) && !outbox.covers(key(9999, cache: 2)))
         let batch = outbox.nextBatch()
@@ -156,7 +166,9 @@ import PeerCacheTestTraits
         let batch = outbox.nextBatch()
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [false, true, true])
-        for waiter in outbox.acknowledge(batch) { waiter() }
+        for waiter in outbox.acknowledge(batch) {
+            waiter()
+        }
         #expect(calls.withLock { $0 } == 2)
         outbox.enqueue(key(1), hash: 1, stamp(2))
         waits = [outbox.wait(for: key(1), waiter)]
@@ -165,7 +177,9 @@ import PeerCacheTestTraits
         outbox.clear(CacheIndex(0), upTo: stamp(3))
         waits.append(outbox.wait(for: key(1), waiter))
         #expect(waits == [true, true])
-        for waiter in outbox.releaseWaiters() + outbox.releaseWaiters() { waiter() }
+        for waiter in outbox.releaseWaiters() + outbox.releaseWaiters() {
+            waiter()
+        }
         #expect(calls.withLock { $0 } == 4 && outbox.covers(key(1)))
     }
 }
@@ -175,14 +189,18 @@ import PeerCacheTestTraits
     private let second: Int64 = 1_000_000_000
 
     @Test func backoffGrowsAndResetsAfterRecovery() {
-        var link = TierLink(), now: Int64 = 0, backoffs: [Int64] = []
+        var link = TierLink()
+        var now: Int64 = 0
+        var backoffs: [Int64] = []
         #expect(!link.isUp)
         for _ in 0..<8 {
             let connects = [link.beginConnecting(at: now), link.beginConnecting(at: now)]
             #expect(connects == [true, false])
             link.failed(at: now, jitter: 0.999)
             let start = now
-            while !link.beginConnecting(at: now) { now += second / 100 }
+            while !link.beginConnecting(at: now) {
+                now += second / 100
+            }
             backoffs.append(now - start)
             // A brief connection does not reset the backoff.
             link.connected(at: now)
@@ -192,7 +210,8 @@ import PeerCacheTestTraits
         }
         #expect(
             backoffs == backoffs.sorted() && backoffs[0] <= TierLink.minBackoff && backoffs[7] <= TierLink.maxBackoff
-                && backoffs[7] > second)
+                && backoffs[7] > second
+        )
         _ = link.beginConnecting(at: now)
         link.connected(at: now)
         now += 10 * second

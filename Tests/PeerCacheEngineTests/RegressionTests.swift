@@ -18,7 +18,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(256) }) { peers in
             let caches = peers.map { $0.cache("large", key: Int.self, value: [UInt8].self, options: .init(copies: 1, nearFor: .zero)) }
             let value = [UInt8](repeating: 7, count: 512 * 1024)
-            for id in 0..<64 { try await caches[0].set(id, value) }
+            for id in 0..<64 {
+                try await caches[0].set(id, value)
+            }
             for cache in caches {
                 let found = try await cache.getMany(0..<64)
                 #expect(found.count == 64 && found.values.allSatisfy { $0 == value })
@@ -55,17 +57,25 @@ import PeerCacheTestTraits
                 try await eventually("two members") {
                     (peers + [second]).allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
                 }
-                for id in 0..<40 { try await cache.set(id, "old") }
+                for id in 0..<40 {
+                    try await cache.set(id, "old")
+                }
                 for id in 0..<40 {
                     let removal = Task { try await cache.remove(id) }
                     removal.cancel()
                     // The removal either throws a cancellation error or takes effect on all replicas.
-                    if case .failure = await removal.result { try await cache.remove(id) }
+                    if case .failure = await removal.result {
+                        try await cache.remove(id)
+                    }
                 }
-                for id in 0..<40 { try await cache.expect(id, nil) }
+                for id in 0..<40 {
+                    try await cache.expect(id, nil)
+                }
             }
             try await eventually("the second peer has left") { peers[0].snapshot().memberCount == 1 }
-            for id in 0..<40 { try await first.expect(id, nil) }
+            for id in 0..<40 {
+                try await first.expect(id, nil)
+            }
         }
     }
 
@@ -75,7 +85,8 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let (cluster, hash) = (peers[0].cluster, new.untyped.hash)
+            let cluster = peers[0].cluster
+            let hash = new.untyped.hash
             let key = try #require((0..<100).first { cluster.table.routing.owner(hash($0.keyBytes)) == cluster.me })
             try await new.set(key, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
@@ -101,14 +112,19 @@ import PeerCacheTestTraits
     private final class FailingDiscovery: PeerDiscovery {
         private let address: String
         private let callCount = Lock(0)
-        init(address: String) { self.address = address }
+
+        init(address: String) {
+            self.address = address
+        }
 
         func peers() async throws -> [String] {
             let count = callCount.withLock { calls in
                 calls += 1
                 return calls
             }
-            if count == 1 { throw POSIXError(.ECONNREFUSED) }
+            if count == 1 {
+                throw POSIXError(.ECONNREFUSED)
+            }
             return ["nothing of the kind", address]
         }
     }
@@ -119,7 +135,9 @@ import PeerCacheTestTraits
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
-            for id in 0..<40 { try await first.set(id, "old") }
+            for id in 0..<40 {
+                try await first.set(id, "old")
+            }
             let address = try #require(peers[0].address)
             let configuration = testConfiguration {
                 $0.discovery = .custom(FailingDiscovery(address: address))
@@ -128,8 +146,12 @@ import PeerCacheTestTraits
             try await withRunningPeer(configuration) { second in
                 let cache = second.cache("c", key: Int.self, value: String.self, options: options)
                 #expect(!second.readiness.isReady)
-                for id in 0..<40 { try await cache.remove(id) }
-                for id in 0..<40 { try await first.expect(id, nil) }
+                for id in 0..<40 {
+                    try await cache.remove(id)
+                }
+                for id in 0..<40 {
+                    try await first.expect(id, nil)
+                }
             }
         }
     }
@@ -139,14 +161,20 @@ import PeerCacheTestTraits
         let options = CacheOptions(nearFor: .zero)
         try await withCluster(of: 1) { peers in
             let first = peers[0].cache("c", key: Int.self, value: String.self, options: options)
-            for id in 0..<40 { try await first.set(id, "old") }
+            for id in 0..<40 {
+                try await first.set(id, "old")
+            }
             let address = try #require(peers[0].address)
             let configuration = testConfiguration { $0.discovery = .custom(SlowDiscovery(address: address)) }
             try await withRunningPeer(configuration) { second in
                 let cache = second.cache("c", key: Int.self, value: String.self, options: options)
                 #expect(!second.readiness.isReady)
-                for id in 0..<40 { try await cache.set(id, "new") }
-                for id in 0..<40 { try await first.expect(id, "new") }
+                for id in 0..<40 {
+                    try await cache.set(id, "new")
+                }
+                for id in 0..<40 {
+                    try await first.expect(id, "new")
+                }
             }
         }
     }
@@ -164,7 +192,9 @@ import PeerCacheTestTraits
             defer { run.cancel() }
             try await eventually("the caller knows the new peer") { caller.snapshot().memberCount == 1 }
             for isStopping in [false, true] {
-                if isStopping { newcomer.cluster.lifecycle.stop(newcomer.transport) }  // The peer stops before it has found another peer.
+                if isStopping {
+                    newcomer.cluster.lifecycle.stop(newcomer.transport)
+                }  // The peer stops before it has found another peer.
                 for request in [Request.get(loadedBy: .owner), .write(start: .zero, fence: .zero, usesNear: false)] {
                     let message = cache.untyped.message(request, key: 1.keyBytes)
                     let response = await caller.cluster.call(newcomer.cluster.me, message, timeout: RequestTimeout(.seconds(10)))
@@ -180,7 +210,8 @@ import PeerCacheTestTraits
         weak var cluster: Cluster?
         func run() async throws {
             try await withRunningPeer(testConfiguration()) { peer in
-                (store, cluster) = (peer.engine.store, peer.cluster)
+                store = peer.engine.store
+                cluster = peer.cluster
                 let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
                 try await cache.expect(1, "row 1")
             }
@@ -195,16 +226,20 @@ import PeerCacheTestTraits
         struct Unreadable: Error {}
         let old = ValueCodec<String>(name: "v", encode: { ByteBuffer(string: "1" + $0) }, decode: { String(buffer: $0) })
         let new = ValueCodec<String>(
-            name: "v", encode: { ByteBuffer(string: "2" + $0) },
+            name: "v",
+            encode: { ByteBuffer(string: "2" + $0) },
             decode: { buffer in
                 guard buffer.getString(at: buffer.readerIndex, length: 1) == "2" else { throw Unreadable() }
                 return String(buffer: buffer)
-            })
+            }
+        )
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(nearFor: .zero)
             let before = peers[0].cache("c", key: Int.self, value: String.self, codec: old, options: options) { "row \($0)" }
             let after = peers[1].cache("c", key: Int.self, value: String.self, codec: new, options: options) { "row \($0)" }
-            for id in 0..<20 { _ = try await before.get(id) }
+            for id in 0..<20 {
+                _ = try await before.get(id)
+            }
             for id in 0..<20 {
                 let value = try await after.get(id)
                 #expect(value?.hasSuffix("row \(id)") == true)

@@ -11,14 +11,21 @@ import PeerCacheTestTraits
 /// Tests which responses may be cached, for which clients and for how long.
 @Suite(.parallel) struct CachePolicyTests {
     private func parsePolicy(
-        _ control: String?, status: HTTPResponse.Status = .ok, _ more: HTTPFields = [:], request: HTTPFields = [:], ttl: Duration? = nil
+        _ control: String?,
+        status: HTTPResponse.Status = .ok,
+        _ more: HTTPFields = [:],
+        request: HTTPFields = [:],
+        ttl: Duration? = nil
     ) throws -> CachePolicy? {
         var fields = more
         fields[.cacheControl] = control
         let visit = try #require(
             RequestDirectives(
                 Request(
-                    head: .init(method: .get, scheme: nil, authority: nil, path: "/", headerFields: request), body: .init(buffer: .init())))
+                    head: .init(method: .get, scheme: nil, authority: nil, path: "/", headerFields: request),
+                    body: .init(buffer: .init())
+                )
+            )
         )
         return try? CachePolicy(Response(status: status, headers: fields), to: visit, .init(ttl: ttl, staleFor: .seconds(100)))
     }
@@ -61,7 +68,8 @@ import PeerCacheTestTraits
     }
 
     @Test func audienceDependsOnCookiesAndAuthorization() throws {
-        let cookie: HTTPFields = [.cookie: "a=b"], credentials: HTTPFields = [.authorization: "Bearer x"]
+        let cookie: HTTPFields = [.cookie: "a=b"]
+        let credentials: HTTPFields = [.authorization: "Bearer x"]
         #expect(try parsePolicy(nil, request: cookie, ttl: .seconds(9)) == nil)
         #expect(try parsePolicy("max-age=9", request: cookie)?.audience == .withoutAuthorization)
         #expect(try parsePolicy("max-age=9", request: credentials) == nil)
@@ -79,17 +87,26 @@ import PeerCacheTestTraits
 
     @Test func codecRoundTripsEveryEntryKind() throws {
         let policy = CachePolicy(
-            audience: .withoutAuthorization, freshMilliseconds: 1, staleWhileRevalidateMilliseconds: 2, staleIfErrorMilliseconds: 3)
+            audience: .withoutAuthorization,
+            freshMilliseconds: 1,
+            staleWhileRevalidateMilliseconds: 2,
+            staleIfErrorMilliseconds: 3
+        )
         let fields: HTTPFields = [.contentType: "text/plain", .eTag: "\"x\"", .link: "a", .link: "b"]
         let page = Page(
-            status: .init(code: 404, reasonPhrase: "Gone away"), fields: fields, body: ByteBuffer(string: "body"), policy: policy,
+            status: .init(code: 404, reasonPhrase: "Gone away"),
+            fields: fields,
+            body: ByteBuffer(string: "body"),
+            policy: policy,
             generatedAt: 77,
-            scheme: "http x=https")
+            scheme: "http x=https"
+        )
         let bytes = try ValueCodec.cachedResponse.encode(.page(page))
         guard case .page(let decoded) = try ValueCodec.cachedResponse.decode(bytes) else { throw MalformedResponseError() }
         #expect(
             decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.policy == policy
-                && decoded.generatedAt == 77)
+                && decoded.generatedAt == 77
+        )
         #expect(decoded.status.code == 404 && decoded.status.reasonPhrase == "Gone away")
         // Decoding must fail if the bytes are truncated anywhere before the body.
         for count in 0..<(bytes.readableBytes - 4) {

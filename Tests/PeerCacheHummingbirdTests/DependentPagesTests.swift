@@ -12,7 +12,8 @@ import Testing
 /// Tests cached responses that are invalidated with the cached values that their handlers have read.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DependentPagesTests {
     @Test func pageIsRemovedWithAnyProductThatItsHandlerHasRead() async throws {
-        let names = Lock([1: "a", 2: "b", 3: "c"]), gate = Gate()
+        let names = Lock([1: "a", 2: "b", 3: "c"])
+        let gate = Gate()
         try await withPeers(2) { peers in
             let products = peers.map { $0.cache("products", key: Int.self, value: String.self) { id in names.withLock { $0[id] } } }
             let sites = zip(peers, products).map { peer, products in
@@ -29,7 +30,11 @@ import Testing
             }
             try await eventually("the peers are ready") { peers.allSatisfy(\.readiness.isReady) }
             func expect(_ pages: [String], calls: Int) async throws {
-                for site in sites { for (index, page) in pages.enumerated() { #expect(try await site.send("/\(index + 1)").body == page) } }
+                for site in sites {
+                    for (index, page) in pages.enumerated() {
+                        #expect(try await site.send("/\(index + 1)").body == page)
+                    }
+                }
                 #expect(gate.calls == calls)
             }
             try await expect(["ab", "bc", "c-"], calls: 3)
@@ -50,7 +55,9 @@ import Testing
             let router = Router()
             router.add(middleware: ResponseCacheMiddleware(pages))
             router.get("page") { _, _ in
-                if isDown.withLock({ $0 }) { return Response(status: .serviceUnavailable) }
+                if isDown.withLock({ $0 }) {
+                    return Response(status: .serviceUnavailable)
+                }
                 let text = try await products.get(1) ?? "-"
                 let headers: HTTPFields = [.cacheControl: "max-age=600", .vary: "Accept-Encoding"]
                 return Response(status: .ok, headers: headers, body: .init(byteBuffer: ByteBuffer(string: text)))
@@ -77,7 +84,9 @@ import Testing
                 middleware: ResponseCacheMiddleware(ResponseCache(peers[0], options: .init(staleFor: .seconds(600)), dependsOn: [products]))
             )
             router.get("page") { _, _ in
-                if isDown.withLock({ $0 }) { return Response(status: .serviceUnavailable) }
+                if isDown.withLock({ $0 }) {
+                    return Response(status: .serviceUnavailable)
+                }
                 let text = try await products.get(1) ?? "-"
                 return Response(status: .ok, headers: [.cacheControl: "max-age=1"], body: .init(byteBuffer: ByteBuffer(string: text)))
             }

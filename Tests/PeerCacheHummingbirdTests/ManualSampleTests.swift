@@ -30,8 +30,13 @@ import Testing
     private actor Database {
         private var users = [42: User()]
 
-        func user(_ id: Int) throws -> User? { users[id] }
-        func save(_ user: User) throws { users[user.id] = user }
+        func user(_ id: Int) throws -> User? {
+            users[id]
+        }
+
+        func save(_ user: User) throws {
+            users[user.id] = user
+        }
     }
 
     private let database = Database()
@@ -41,9 +46,18 @@ import Testing
         peer = try CachePeer.alone(clock: ManualClock())
     }
 
-    private func authenticatedUser(_ request: Request) async throws -> User { User() }
-    private func render(_ id: Int) async throws -> String { "Product \(id)" }
-    private func relatedIDs(_ id: Int) -> [Int] { [id + 1] }
+    private func authenticatedUser(_ request: Request) async throws -> User {
+        User()
+    }
+
+    private func render(_ id: Int) async throws -> String {
+        "Product \(id)"
+    }
+
+    private func relatedIDs(_ id: Int) -> [Int] {
+        [id + 1]
+    }
+
     private func sendReport(_ day: String) async throws {}
 
     @Test func readAfterInvalidateReturnsTheSavedRow() async throws {
@@ -162,7 +176,9 @@ import Testing
         let exports = peer.rateLimiter("exports", key: Int.self, limit: 5, per: .minutes(1))
 
         let decision = await exports.take(user.id)
-        guard decision.isAllowed else { throw HTTPError(.tooManyRequests) }
+        guard decision.isAllowed else {
+            throw HTTPError(.tooManyRequests)
+        }
         #expect(decision.remaining == 4)
     }
 

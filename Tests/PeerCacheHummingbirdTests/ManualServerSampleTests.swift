@@ -30,9 +30,17 @@ import Testing
             return products[id]
         }
 
-        func save(_ product: Product) throws { products[product.id] = product }
-        func deleteExpiredCarts() throws { cleanupCount += 1 }
-        func savePosition(_ position: Int, token: Int64) throws { exportToken = token }
+        func save(_ product: Product) throws {
+            products[product.id] = product
+        }
+
+        func deleteExpiredCarts() throws {
+            cleanupCount += 1
+        }
+
+        func savePosition(_ position: Int, token: Int64) throws {
+            exportToken = token
+        }
     }
 
     private let database = Database()
@@ -114,7 +122,9 @@ import Testing
 
     // MARK: Singletons
 
-    private func exportNextBatch() async throws -> Int { 0 }
+    private func exportNextBatch() async throws -> Int {
+        0
+    }
 
     @Test func singletonRunsUntilTheApplicationShutsDown() async throws {
         let router = Router()
@@ -159,7 +169,9 @@ import Testing
 
         @concurrent
         func handle(
-            _ request: Request, context: Context, next: @concurrent (Request, Context) async throws -> Response
+            _ request: Request,
+            context: Context,
+            next: @concurrent (Request, Context) async throws -> Response
         ) async throws -> Response {
             let response = try await next(request, context)
             let body = ResponseBody { writer in
@@ -177,8 +189,10 @@ import Testing
                 try await request.body.consumeWithCancellationOnInboundClose { _ in
                     for await event in prices.subscribe(to: product) {
                         switch event {
-                        case .message(let price): try await writer.write(ByteBuffer(string: "data: \(price)\n\n"))
-                        case .missed: try await writer.write(ByteBuffer(string: "data: reload\n\n"))
+                        case .message(let price):
+                            try await writer.write(ByteBuffer(string: "data: \(price)\n\n"))
+                        case .missed:
+                            try await writer.write(ByteBuffer(string: "data: reload\n\n"))
                         }
                     }
                 }
@@ -191,7 +205,9 @@ import Testing
     /// Publishes a price until it arrives, because the route subscribes only after it has sent the response's headers.
     private func publish(on prices: MessageChannel<Int>, untilIn received: ReceivedText) async throws {
         try await eventually("the browser receives a price") {
-            if received.text.contains("data: 25\n\n") { return true }
+            if received.text.contains("data: 25\n\n") {
+                return true
+            }
             await prices.publish(25, to: "lamp")
             return false
         }

@@ -18,8 +18,13 @@ import Testing
     private enum Database {
         private static let products = Lock<[Int: Product]>([:])
 
-        static func product(_ id: Int) -> Product? { products.withLock { $0[id] } }
-        static func save(_ product: Product) throws { products.withLock { $0[product.id] = product } }
+        static func product(_ id: Int) -> Product? {
+            products.withLock { $0[id] }
+        }
+
+        static func save(_ product: Product) throws {
+            products.withLock { $0[product.id] = product }
+        }
     }
 
     @Test func shopCachesAProductUntilItIsRenamed() async throws {

@@ -7,7 +7,9 @@ import PeerCacheTestTraits
 
 /// Checks that the driver behaves as Hummingbird's own driver tests expect, and that all instances share its values.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct PersistDriverTests {
-    private struct User: Codable, Equatable { var name: String }
+    private struct User: Codable, Equatable {
+        var name: String
+    }
 
     private func withDrivers(_ body: (any PersistDriver, any PersistDriver) async throws -> Void) async throws {
         try await withPeers(2) { peers in try await body(PeerCachePersistDriver(peers[0]), PeerCachePersistDriver(peers[1])) }
@@ -39,10 +41,16 @@ import PeerCacheTestTraits
                             do {
                                 try await (number % 2 == 0 ? first : second).create(key: key, value: number)
                                 return number
-                            } catch let error as PersistError where error == .duplicate { return nil }
+                            } catch let error as PersistError where error == .duplicate {
+                                return nil
+                            }
                         }
                     }
-                    return try await group.reduce(into: [Int]()) { if let number = $1 { $0.append(number) } }
+                    return try await group.reduce(into: [Int]()) {
+                        if let number = $1 {
+                            $0.append(number)
+                        }
+                    }
                 }
                 #expect(winners.count == 1)
                 #expect(try await first.get(key: key, as: Int.self) == winners.first)
@@ -60,7 +68,9 @@ import PeerCacheTestTraits
             try await first.set(key: "over", value: "y", expires: .seconds(10))
             #expect(try await second.get(key: "over", as: String.self) == "y")
 
-            func remainingTTL(_ key: String) async throws -> Duration? { try await second.getWithTTL(key: key, as: String.self)?.ttl }
+            func remainingTTL(_ key: String) async throws -> Duration? {
+                try await second.getWithTTL(key: key, as: String.self)?.ttl
+            }
             #expect(try #require(try await remainingTTL("over")) <= .seconds(10))
             // A value written without an expiry keeps the old value's expiry.
             try await first.set(key: "over", value: "z")

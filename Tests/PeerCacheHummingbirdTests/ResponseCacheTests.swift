@@ -17,7 +17,10 @@ import PeerCacheTestTraits
 
     /// Runs `body` with `count` instances that serve all paths with the same handler.
     private func withSites(
-        _ count: Int = 1, bodyBytesMax: Int = 1 << 20, _ options: CacheOptions = .init(), _ handler: @escaping Handler,
+        _ count: Int = 1,
+        bodyBytesMax: Int = 1 << 20,
+        _ options: CacheOptions = .init(),
+        _ handler: @escaping Handler,
         _ body: ([Site], [ResponseCache]) async throws -> Void
     ) async throws {
         try await withPeers(count) { peers in
@@ -26,7 +29,9 @@ import PeerCacheTestTraits
                 let router = Router(options: .autoGenerateHeadEndpoints)
                 router.add(middleware: ResponseCacheMiddleware(cache))
                 router.get("**", use: handler)
-                for method in [HTTPRequest.Method.post, .put, .patch, .delete] { router.on("**", method: method, use: handler) }
+                for method in [HTTPRequest.Method.post, .put, .patch, .delete] {
+                    router.on("**", method: method, use: handler)
+                }
                 return Site(router)
             }
             try await body(sites, caches)
@@ -56,15 +61,20 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: ["scheme", "X-Forwarded-Proto", "Forwarded"]) func schemesDoNotSharePages(source: String) async throws {
-        let gate = Gate(), name = try #require(HTTPField.Name(source))
+        let gate = Gate()
+        let name = try #require(HTTPField.Name(source))
         try await withSites(2) { request, _ in
             let call = try await gate.pass()
-            if request.head.scheme == "https" || request.headers[name]?.contains("https") == true { return Self.response("page \(call)") }
+            if request.head.scheme == "https" || request.headers[name]?.contains("https") == true {
+                return Self.response("page \(call)")
+            }
             return Response(status: .movedPermanently, headers: [.location: "https://shop/a", .cacheControl: "max-age=60"])
         } _: { sites, caches in
             var clients = 0
             func fetch(_ scheme: String, at site: Int) async throws -> TestResponse {
-                if source == "scheme" { return try await sites[site].send("/a", scheme: scheme) }
+                if source == "scheme" {
+                    return try await sites[site].send("/a", scheme: scheme)
+                }
                 clients += 1
                 return try await sites[site].send("/a", .get, [name: source == "Forwarded" ? "for=_\(clients);proto=\(scheme)" : scheme])
             }
@@ -73,7 +83,8 @@ import PeerCacheTestTraits
                 #expect(try await fetch("https", at: site).status == .ok)
                 #expect(try await fetch("http", at: site).status == .movedPermanently)
             }
-            let page = try await fetch("https", at: 0), calls = gate.calls
+            let page = try await fetch("https", at: 0)
+            let calls = gate.calls
             #expect(calls <= 4, "both responses are cached")
             #expect(page.headers[.connection] == nil)
             await caches[0].invalidate("/a", host: "shop")
@@ -105,7 +116,9 @@ import PeerCacheTestTraits
             let router = Router()
             router.add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
             router.get("a") { _, _ in Self.response(try await products.get(1) ?? "") }
-            func nearHits() -> UInt64? { peers[0].snapshot().caches["products"]?.nearHits }
+            func nearHits() -> UInt64? {
+                peers[0].snapshot().caches["products"]?.nearHits
+            }
             #expect(products.peek(1) == "chair" && nearHits() == 1)
             #expect(try await Site(router).send("/a").body == "chair")
             #expect(nearHits() == 1)
@@ -124,7 +137,9 @@ import PeerCacheTestTraits
             try await eventually("the handler is called") { gate.calls == 1 }
             try await Task.sleep(for: .milliseconds(50))
             gate.open()
-            for client in clients { #expect(try await client.value.body == "/a 1") }
+            for client in clients {
+                #expect(try await client.value.body == "/a 1")
+            }
             for site in sites {
                 let answer = try await site.send("/a")
                 #expect(answer.status == .ok && answer.body == "/a 1" && answer.headers[.age] != nil)
@@ -137,7 +152,9 @@ import PeerCacheTestTraits
             #expect(try await sites[1].send("/a").body == "/a 1")
             #expect(try await sites[0].send("/a", .post).body == "/a 5")
             let long = "/" + String(repeating: "x", count: 1_100)
-            for call in 6...7 { #expect(try await sites[0].send(long).body == "\(long) \(call)") }
+            for call in 6...7 {
+                #expect(try await sites[0].send(long).body == "\(long) \(call)")
+            }
         }
     }
 
@@ -145,31 +162,50 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withSites { request, _ in
             Self.response(
-                "\(request.head.authority ?? "") \(request.head.path ?? "") \(try await gate.pass())", "max-age=60", [.vary: "Accept"])
+                "\(request.head.authority ?? "") \(request.head.path ?? "") \(try await gate.pass())",
+                "max-age=60",
+                [.vary: "Accept"]
+            )
         } _: { sites, caches in
             // Keys must not collide, whatever host the client sends.
             for (host, path) in [("shop/products", "/1"), ("shop", "/products/1"), ("", "/shop/products/1")] {
-                for _ in 0..<2 { #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) ")) }
+                for _ in 0..<2 {
+                    #expect(try await sites[0].send(path, host: host).body.hasPrefix("\(host) \(path) "))
+                }
             }
             // Peers of the first release build a page's key by joining the host and the path without a separator. Such keys are ambiguous,
             // so the cache must not serve a page that has such a key.
             let policy = CachePolicy(
-                audience: .everyone, freshMilliseconds: 60_000, staleWhileRevalidateMilliseconds: 0, staleIfErrorMilliseconds: 0)
+                audience: .everyone,
+                freshMilliseconds: 60_000,
+                staleWhileRevalidateMilliseconds: 0,
+                staleIfErrorMilliseconds: 0
+            )
             let old = Page(
-                status: .ok, fields: [:], body: ByteBuffer(string: "old"), policy: policy, generatedAt: caches[0].now, scheme: nil)
+                status: .ok,
+                fields: [:],
+                body: ByteBuffer(string: "old"),
+                policy: policy,
+                generatedAt: caches[0].now,
+                scheme: nil
+            )
             try await caches[0].pages.set("shop/a/b", .page(old))
             #expect(try await sites[0].send("/a/b").body.hasPrefix("shop /a/b"))
 
-            let page = try await sites[0].send("/p").body, same = try await sites[0].send("/p", host: "SHOP").body
+            let page = try await sites[0].send("/p").body
+            let same = try await sites[0].send("/p", host: "SHOP").body
             #expect(
                 try await sites[0].send("/p").body == same && page != same,
-                "the first response identifies the headers that the page varies on")
+                "the first response identifies the headers that the page varies on"
+            )
             try await caches[0].remove("/p", host: "Shop")
             #expect(try await sites[0].send("/p").body != same)
             // A request whose key would be too long bypasses the cache instead of failing.
             for (host, accept) in [(String(repeating: "x", count: 2_000), ""), ("shop", String(repeating: "x", count: 2_000))] {
                 let before = gate.calls
-                for _ in 0..<2 { #expect(try await sites[0].send("/p", .get, [.accept: accept], host: host).status == .ok) }
+                for _ in 0..<2 {
+                    #expect(try await sites[0].send("/p", .get, [.accept: accept], host: host).status == .ok)
+                }
                 #expect(gate.calls == before + 2)
                 try await caches[0].remove("/p", host: host)
             }
@@ -178,14 +214,21 @@ import PeerCacheTestTraits
 
     @Test func pagesDoNotEvictSessions() async throws {
         try await withPeers { peers in
-            let sessions = PeerCachePersistDriver(peers[0], name: "sessions"), router = Router()
+            let sessions = PeerCachePersistDriver(peers[0], name: "sessions")
+            let router = Router()
             router.add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
             router.get("login") { _, _ in Self.response(String(repeating: "x", count: 100_000)) }
             let site = Site(router)
-            for user in 0..<50 { try await sessions.set(key: "\(user)", value: user, expires: .seconds(3_600)) }
+            for user in 0..<50 {
+                try await sessions.set(key: "\(user)", value: user, expires: .seconds(3_600))
+            }
             // These pages add up to twice the size of the peer's store.
-            for number in 0..<250 { try await site.send("/login?utm=\(number)") }
-            for user in 0..<50 { #expect(try await sessions.get(key: "\(user)", as: Int.self) == user) }
+            for number in 0..<250 {
+                try await site.send("/login?utm=\(number)")
+            }
+            for user in 0..<50 {
+                #expect(try await sessions.get(key: "\(user)", as: Int.self) == user)
+            }
         }
     }
 
@@ -193,7 +236,8 @@ import PeerCacheTestTraits
     @Test func compressedPagesVaryByAcceptEncoding() async throws {
         let gate = Gate()
         try await withSites { request, _ in
-            let call = try await gate.pass(), encoding = request.headers[.acceptEncoding]
+            let call = try await gate.pass()
+            let encoding = request.headers[.acceptEncoding]
             return Self.response("\(encoding ?? "plain") \(call)", "max-age=60", encoding.map { [.contentEncoding: $0] } ?? [:])
         } _: { sites, _ in
             for _ in 0..<3 {
@@ -210,14 +254,19 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withSites(2) { request, _ in
             let call = try await gate.pass()
-            guard request.method != .get else { return Self.response("\(call)") }
+            guard request.method != .get else {
+                return Self.response("\(call)")
+            }
             let status = HTTPResponse.Status(code: Int(request.uri.queryParameters["status"] ?? "") ?? 200)
             return Response(
                 status: status,
                 headers: [.location: "http://SHOP/new?a", .contentLocation: "/list", .contentType: "text/plain"],
-                body: .init(byteBuffer: ByteBuffer()))
+                body: .init(byteBuffer: ByteBuffer())
+            )
         } _: { sites, _ in
-            func page(_ path: String, host: String = "shop") async throws -> String { try await sites[0].send(path, host: host).body }
+            func page(_ path: String, host: String = "shop") async throws -> String {
+                try await sites[0].send(path, host: host).body
+            }
             for method in [HTTPRequest.Method.post, .put, .patch, .delete] {
                 let old = [
                     try await page("/p"), try await page("/new?a"), try await page("/list"), try await page("/new?a", host: "other"),
@@ -238,7 +287,8 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withPeers { peers in
             // A request that waited for its own load would hang for half of this timeout.
-            let cache = ResponseCache(peers[0], options: .init(loadTimeout: .seconds(600))), router = Router()
+            let cache = ResponseCache(peers[0], options: .init(loadTimeout: .seconds(600)))
+            let router = Router()
             router.add(middleware: ResponseCacheMiddleware(cache))
             let group = router.group("products").add(middleware: ResponseCacheMiddleware(ResponseCache(peers[0])))
             group.get("**") { _, _ in Self.response("\(try await gate.pass())") }
@@ -256,14 +306,20 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withSites(2, .init(loadTimeout: .milliseconds(200))) { request, _ in
             let call = try await gate.pass()
-            if request.uri.path == "/broken" { throw Broken() }
+            if request.uri.path == "/broken" {
+                throw Broken()
+            }
             return Self.response("\(call)", request.uri.path == "/long" ? "max-age=60" : "no-store")
         } _: { sites, caches in
             func clients(_ path: String) -> [Task<TestResponse, any Error>] {
                 (0..<8).map { number in Task { try await sites[number % 2].send(path) } }
             }
             func isKnown(_ path: String) async throws -> Bool {
-                if case .uncacheable = try await caches[1].pages.get("shop\n\(path)") { true } else { false }
+                if case .uncacheable = try await caches[1].pages.get("shop\n\(path)") {
+                    true
+                } else {
+                    false
+                }
             }
             for path in ["/broken", "/private"] {
                 _ = try? await sites[0].send(path)
@@ -273,16 +329,21 @@ import PeerCacheTestTraits
                 let waiting = clients(path)
                 try await eventually("all requests reach the handler") { gate.calls == before + 8 }
                 gate.open()
-                for client in waiting { _ = await client.result }
+                for client in waiting {
+                    _ = await client.result
+                }
                 #expect(try #require(try await caches[0].pages.explain("shop\n\(path)").ttlLeftMilliseconds) > 600_000)
             }
             // The handler now takes longer than `loadTimeout`.
             gate.open(false)
-            let before = gate.calls, first = clients("/long")
+            let before = gate.calls
+            let first = clients("/long")
             try await eventually("the path is marked as uncacheable") { try await isKnown("/long") }
             try await eventually("all requests reach the handler") { gate.calls == before + 8 }
             gate.open()
-            for client in first { #expect(try await client.value.status == .ok) }
+            for client in first {
+                #expect(try await client.value.status == .ok)
+            }
             try await eventually("the page is cached again") { try await sites[0].send("/long").headers.contains(.age) }
         }
     }
@@ -325,7 +386,9 @@ import PeerCacheTestTraits
         try await withSites { _, _ in
             Self.response("page \(try await gate.pass())")
         } _: { sites, _ in
-            for _ in 0..<2 { #expect(try await sites[0].send("/p", .head).headers[.contentLength] == "6") }
+            for _ in 0..<2 {
+                #expect(try await sites[0].send("/p", .head).headers[.contentLength] == "6")
+            }
             #expect(gate.calls == 2, "a response to HEAD is not cached")
             #expect(try await sites[0].send("/p").body == "page 3")
             let head = try await sites[0].send("/p", .head)
@@ -334,22 +397,31 @@ import PeerCacheTestTraits
     }
 
     @Test func privateResponsesAreNotShared() async throws {
-        let gate = Gate(), cookie: HTTPFields = [.cookie: "user=1"], credentials: HTTPFields = [.authorization: "Bearer 1"]
+        let gate = Gate()
+        let cookie: HTTPFields = [.cookie: "user=1"]
+        let credentials: HTTPFields = [.authorization: "Bearer 1"]
         try await withSites(1, .init(ttl: .seconds(60))) { request, _ in
             let call = "\(try await gate.pass())"
             return switch request.uri.path {
-            case "/private": Self.response(call, "private, max-age=60")
-            case "/cookie": Self.response(call, "max-age=60", [.setCookie: "a=b"])
-            case "/public": Self.response(call, "public, max-age=60")
-            case "/silent": Self.response(call, nil)
-            default: Self.response(call)
+            case "/private":
+                Self.response(call, "private, max-age=60")
+            case "/cookie":
+                Self.response(call, "max-age=60", [.setCookie: "a=b"])
+            case "/public":
+                Self.response(call, "public, max-age=60")
+            case "/silent":
+                Self.response(call, nil)
+            default:
+                Self.response(call)
             }
         } _: { sites, _ in
             func isCached(_ path: String, _ headers: HTTPFields = [:]) async throws -> Bool {
                 let first = try await sites[0].send(path, .get, headers)
                 return try await sites[0].send(path, .get, headers).body == first.body
             }
-            for path in ["/private", "/cookie"] { #expect(try await !isCached(path)) }
+            for path in ["/private", "/cookie"] {
+                #expect(try await !isCached(path))
+            }
             #expect(try await !isCached("/x", credentials))
             #expect(try await isCached("/public", credentials))
             #expect(try await isCached("/y"))
@@ -365,14 +437,23 @@ import PeerCacheTestTraits
     }
 
     @Test func varyHeadersSelectSeparateVariants() async throws {
-        let gate = Gate(), names: [HTTPFields] = [[:], [.acceptLanguage: "de"], [.acceptLanguage: "en"], [.acceptLanguage: ""]]
+        let gate = Gate()
+        let names: [HTTPFields] = [[:], [.acceptLanguage: "de"], [.acceptLanguage: "en"], [.acceptLanguage: ""]]
         try await withSites(2) { request, _ in
-            let language = request.headers[.acceptLanguage] ?? "none", call = try await gate.pass()
+            let language = request.headers[.acceptLanguage] ?? "none"
+            let call = try await gate.pass()
             // The `Vary` header of the German page lists one more request header than the other pages do.
             return Self.response(
-                "\(language) \(call)", "max-age=60", [.vary: language == "de" ? "Accept-Language, Accept" : "accept-language"])
+                "\(language) \(call)",
+                "max-age=60",
+                [.vary: language == "de" ? "Accept-Language, Accept" : "accept-language"]
+            )
         } _: { sites, caches in
-            for _ in 0..<4 { for headers in names { _ = try await sites[0].send("/p", .get, headers) } }
+            for _ in 0..<4 {
+                for headers in names {
+                    _ = try await sites[0].send("/p", .get, headers)
+                }
+            }
             let calls = gate.calls
             var pages: Set<String> = []
             for headers in names {
@@ -391,13 +472,16 @@ import PeerCacheTestTraits
 
     @Test func pagesAreRemovedByTag() async throws {
         let many = (0...192).map(String.init).joined(separator: " ")
-        let gate = Gate(), tags = ["/a": "1 2 3 4 5 6 7 lamp, all", "/b": "chair  all", "/many": many]
+        let gate = Gate()
+        let tags = ["/a": "1 2 3 4 5 6 7 lamp, all", "/b": "chair  all", "/many": many]
         try await withSites(2) { request, _ in
             var response = Self.response("\(try await gate.pass())")
             response.headers[.cacheTag] = tags[request.uri.path]
             return response
         } _: { sites, caches in
-            func page(_ path: String) async throws -> String { try await sites[1].send(path).body }
+            func page(_ path: String) async throws -> String {
+                try await sites[1].send(path).body
+            }
             let old = [try await page("/a"), try await page("/b"), try await page("/c")]
             #expect(try await page("/many") != page("/many"), "a page with too many tags is not cached")
             try await caches[0].removeAll(tagged: "lamp")
@@ -434,13 +518,18 @@ import PeerCacheTestTraits
         let gate = Gate()
         try await withSites(1, bodyBytesMax: 10) { request, _ in
             try await gate.pass()
-            let count = Int(request.uri.path.dropFirst(2)) ?? 0, isKnown = request.uri.path.hasPrefix("/k")
+            let count = Int(request.uri.path.dropFirst(2)) ?? 0
+            let isKnown = request.uri.path.hasPrefix("/k")
             return Response(
-                status: .ok, headers: [.cacheControl: "max-age=60"],
+                status: .ok,
+                headers: [.cacheControl: "max-age=60"],
                 body: ResponseBody(contentLength: isKnown ? count : nil) { writer in
-                    for _ in 0..<count { try await writer.write(ByteBuffer(string: "x")) }
+                    for _ in 0..<count {
+                        try await writer.write(ByteBuffer(string: "x"))
+                    }
                     try await writer.finish(nil)
-                })
+                }
+            )
         } _: { sites, _ in
             // Send three requests for each path and count the handler calls. If a body has an unknown length and turns out to be too large,
             // the handler is called one extra time.
@@ -471,9 +560,13 @@ import PeerCacheTestTraits
                 return gate.calls == 2
             }
             // The handler is blocked. Only the request that called the handler waits, and all other requests get the stale page.
-            for site in sites { #expect(try await site.send("/p").body == "1") }
+            for site in sites {
+                #expect(try await site.send("/p").body == "1")
+            }
             var body = bodies.makeAsyncIterator()
-            for _ in 1..<clients { #expect(await body.next() == "1") }
+            for _ in 1..<clients {
+                #expect(await body.next() == "1")
+            }
             gate.open()
             #expect(await body.next() == "2")
             try await eventually("other sites serve the new page") { try await sites[1].send("/p").body != "1" }
@@ -482,24 +575,32 @@ import PeerCacheTestTraits
             let old = try await sites[0].send("/strict").body
             try await Task.sleep(for: .milliseconds(1_200))
             gate.open(false)
-            let before = gate.calls, waiting = (0..<8).map { number in Task { try await sites[number % 2].send("/strict").body } }
+            let before = gate.calls
+            let waiting = (0..<8).map { number in Task { try await sites[number % 2].send("/strict").body } }
             try await eventually("the page is regenerated") { gate.calls > before }
             try await Task.sleep(for: .milliseconds(100))
             gate.open()
-            for client in waiting { #expect(try await client.value != old) }
+            for client in waiting {
+                #expect(try await client.value != old)
+            }
         }
     }
 
     @Test func serverErrorsServeStalePageAndAreNotCached() async throws {
         struct Broken: Error {}
-        let state = Lock(0), gate = Gate()
+        let state = Lock(0)
+        let gate = Gate()
         try await withSites(1, .init(ttl: .milliseconds(100), staleFor: .seconds(60), absentFor: .seconds(60))) { _, _ in
             try await gate.pass()
             switch state.withLock({ $0 }) {
-            case 0: return Self.response("page", nil)
-            case 1: throw Broken()
-            case 2: return Response(status: .internalServerError, headers: [.cacheControl: "max-age=60"])
-            default: throw HTTPError(.notFound, message: "gone")
+            case 0:
+                return Self.response("page", nil)
+            case 1:
+                throw Broken()
+            case 2:
+                return Response(status: .internalServerError, headers: [.cacheControl: "max-age=60"])
+            default:
+                throw HTTPError(.notFound, message: "gone")
             }
         } _: { sites, _ in
             #expect(try await sites[0].send("/p").body == "page")
@@ -523,7 +624,9 @@ import PeerCacheTestTraits
             // A 404 is a valid response, so the stale page must not replace it.
             state.withLock { $0 = 3 }
             try await eventually("the stale page is removed") { try await sites[0].send("/p").status == .notFound }
-            for _ in 0..<5 { #expect(try await sites[0].send("/p").status == .notFound) }
+            for _ in 0..<5 {
+                #expect(try await sites[0].send("/p").status == .notFound)
+            }
             state.withLock { $0 = 0 }
             #expect(try await sites[0].send("/p").body == "page")
         }
@@ -535,11 +638,15 @@ import PeerCacheTestTraits
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.requestTimeout = .milliseconds(20)
         configuration.logger.logLevel = .critical
-        let gate = Gate(), router = Router(), cache = ResponseCache(try CachePeer(configuration: configuration))
+        let gate = Gate()
+        let router = Router()
+        let cache = ResponseCache(try CachePeer(configuration: configuration))
         router.add(middleware: ResponseCacheMiddleware(cache))
         router.get("p") { _, _ in Self.response("\(try await gate.pass())") }
         let site = Site(router)
-        for call in 1...3 { #expect(try await site.send("/p").body == "\(call)") }
+        for call in 1...3 {
+            #expect(try await site.send("/p").body == "\(call)")
+        }
     }
 }
 #endif

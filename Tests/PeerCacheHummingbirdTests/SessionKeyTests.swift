@@ -17,11 +17,15 @@ import PeerCacheTestTraits
     private struct PlainKeyDriver {
         let cache: ByteCache
 
-        init(_ peer: CachePeer) { cache = ByteCache(peer, "persist", options: .init(copies: 3, ackedBy: 2)) }
+        init(_ peer: CachePeer) {
+            cache = ByteCache(peer, "persist", options: .init(copies: 3, ackedBy: 2))
+        }
 
         func set(_ key: String, _ value: String, expires: Duration? = .seconds(600)) async throws {
             let bytes = try ValueCodec<String>.json.encode(value)
-            if let expires { return try await cache.set(Array(key.utf8), bytes, ttl: expires) }
+            if let expires {
+                return try await cache.set(Array(key.utf8), bytes, ttl: expires)
+            }
             try await cache.change(Array(key.utf8)) { stored in (stored == nil ? .store(bytes, ttl: nil) : .replace(bytes), ()) }
         }
 
@@ -33,9 +37,11 @@ import PeerCacheTestTraits
     /// The driver accesses a session through two keys, the hashed ID and the plain ID. These keys can have different owners.
     @Test func unresponsiveOwnerOfAlternativeKeyDoesNotFailSession() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(500) }) { cluster in
-            let drivers = cluster.peers.map { PeerCachePersistDriver($0) }, unresponsive = cluster.peers[2]
+            let drivers = cluster.peers.map { PeerCachePersistDriver($0) }
+            let unresponsive = cluster.peers[2]
             try await cluster.settle()
-            let cache = ByteCache(unresponsive, "persist").cache, routing = unresponsive.cluster.table.routing
+            let cache = ByteCache(unresponsive, "persist").cache
+            let routing = unresponsive.cluster.table.routing
             /// Returns session IDs for which the unresponsive peer owns exactly one of the two keys.
             /// - Parameter hashed: If `true`, the unresponsive peer owns the hashed key. Otherwise, it owns the plain key.
             func ids(hashed: Bool) -> [String] {
@@ -44,7 +50,8 @@ import PeerCacheTestTraits
                         && routing.isOwned(cache.hash([0xFF] + Cryptography.sha256(Array(id.utf8)))) == hashed
                 }
             }
-            let new = ids(hashed: false), old = ids(hashed: true)[0]
+            let new = ids(hashed: false)
+            let old = ids(hashed: true)[0]
             try await PlainKeyDriver(cluster.peers[0]).set(old, "old")
             try await cluster.pause(unresponsive)
             // All three calls must start while the paused peer still owns its keys, so run them concurrently. If they ran one after
@@ -61,7 +68,8 @@ import PeerCacheTestTraits
     /// Returns all keys in the session cache.
     private func keys(_ peer: CachePeer) async throws -> [[UInt8]] {
         let cache = ByteCache(peer, "persist")
-        var keys: [[UInt8]] = [], cursor: Int? = 0
+        var keys: [[UInt8]] = []
+        var cursor: Int? = 0
         while let from = cursor {
             let page = try await cache.keys(from: from)
             keys += page.keys
@@ -72,9 +80,12 @@ import PeerCacheTestTraits
 
     @Test func storedKeysAndStatusDoNotRevealSessionIDs() async throws {
         try await withPeers(2) { peers in
-            let drivers = peers.map { PeerCachePersistDriver($0) }, id = "8d1f0c3a-session"
+            let drivers = peers.map { PeerCachePersistDriver($0) }
+            let id = "8d1f0c3a-session"
             try await drivers[0].create(key: id, value: "Ada", expires: .seconds(600))
-            for round in 0..<4_000 { #expect(try await drivers[round % 2].get(key: id, as: String.self) == "Ada") }
+            for round in 0..<4_000 {
+                #expect(try await drivers[round % 2].get(key: id, as: String.self) == "Ada")
+            }
             let stored = try await keys(peers[0])
             #expect(stored.count == 1)
             for key in stored {
@@ -94,8 +105,11 @@ import PeerCacheTestTraits
     /// All instances have been upgraded, but the cache still has sessions that the earlier version stored.
     @Test func sessionsUnderPlainKeysStayValidAfterUpgrade() async throws {
         try await withPeers(2) { peers in
-            let earlier = PlainKeyDriver(peers[0]), driver = PeerCachePersistDriver(peers[1])
-            for id in ["read", "renewed", "changed", "removed"] { try await earlier.set(id, "Ada") }
+            let earlier = PlainKeyDriver(peers[0])
+            let driver = PeerCachePersistDriver(peers[1])
+            for id in ["read", "renewed", "changed", "removed"] {
+                try await earlier.set(id, "Ada")
+            }
             #expect(try await driver.get(key: "read", as: String.self) == "Ada")
             await #expect(throws: PersistError.duplicate) { try await driver.create(key: "read", value: "Eve", expires: nil) }
 

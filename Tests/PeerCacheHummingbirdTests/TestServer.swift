@@ -9,14 +9,19 @@ import Testing
 
 /// Runs an application's routes and services on a free loopback port. After `body` returns, this waits for a graceful shutdown.
 func withServer<Context: RequestContext>(
-    _ app: Application<RouterResponder<Context>>, _ body: (TestServer) async throws -> Void
+    _ app: Application<RouterResponder<Context>>,
+    _ body: (TestServer) async throws -> Void
 ) async throws where Context.Source == ApplicationRequestContextSource {
     var logger = Logger(label: "test")
     logger.logLevel = .error
     let port = Lock(0)
     let loopbackApp = Application(
-        responder: app.responder, configuration: .init(address: .hostname("127.0.0.1", port: 0)), services: app.services,
-        onServerRunning: { channel in port.withLock { $0 = channel.localAddress?.port ?? 0 } }, logger: logger)
+        responder: app.responder,
+        configuration: .init(address: .hostname("127.0.0.1", port: 0)),
+        services: app.services,
+        onServerRunning: { channel in port.withLock { $0 = channel.localAddress?.port ?? 0 } },
+        logger: logger
+    )
     let services = ServiceGroup(services: [loopbackApp], logger: logger)
     async let running: Void = services.run()
     try await eventually("the server is listening") { port.withLock { $0 != 0 } }

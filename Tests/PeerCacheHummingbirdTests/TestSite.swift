@@ -24,7 +24,9 @@ func loopbackConfiguration() -> CachePeerConfiguration {
 
 /// Runs `body` with a cluster of peers in this process. All peers have stopped by the time this returns.
 func withPeers<Result: Sendable>(
-    _ count: Int = 1, configure: (inout CachePeerConfiguration) -> Void = { _ in }, _ body: ([CachePeer]) async throws -> Result
+    _ count: Int = 1,
+    configure: (inout CachePeerConfiguration) -> Void = { _ in },
+    _ body: ([CachePeer]) async throws -> Result
 ) async throws -> Result {
     try await withThrowingTaskGroup(of: Void.self) { group in
         var peers: [CachePeer] = []
@@ -50,7 +52,9 @@ func withPeers<Result: Sendable>(
 /// Polls until `condition` is true, and fails the test if it never is. The timeout only prevents a hang.
 func eventually(_ what: Comment, _ condition: () async throws -> Bool) async throws {
     for _ in 0..<6_000 {
-        if try await condition() { return }
+        if try await condition() {
+            return
+        }
         try await Task.sleep(for: .milliseconds(5))
     }
     Issue.record(what)
@@ -68,20 +72,31 @@ struct TestResponse: Sendable {
 struct Site: Sendable {
     private let responder: RouterResponder<BasicRequestContext>
 
-    init(_ router: Router<BasicRequestContext>) { responder = router.buildResponder() }
+    init(_ router: Router<BasicRequestContext>) {
+        responder = router.buildResponder()
+    }
 
     @discardableResult
     func send(
-        _ path: String, _ method: HTTPRequest.Method = .get, _ headers: HTTPFields = [:], body: String = "", host: String = "shop",
+        _ path: String,
+        _ method: HTTPRequest.Method = .get,
+        _ headers: HTTPFields = [:],
+        body: String = "",
+        host: String = "shop",
         scheme: String = "http"
     ) async throws -> TestResponse {
         var headers = headers
-        if !body.isEmpty { headers[.contentLength] = "\(body.utf8.count)" }
+        if !body.isEmpty {
+            headers[.contentLength] = "\(body.utf8.count)"
+        }
         let head = HTTPRequest(method: method, scheme: scheme, authority: host, path: path, headerFields: headers)
         let context = BasicRequestContext(source: .init(channel: NIOAsyncTestingChannel(), logger: Logger(label: "test")))
         let response = try await responder.respond(
-            to: Request(head: head, body: RequestBody(buffer: ByteBuffer(string: body))), context: context)
-        let collector = BodyCollector(bytesMax: .max), collected = collector.body
+            to: Request(head: head, body: RequestBody(buffer: ByteBuffer(string: body))),
+            context: context
+        )
+        let collector = BodyCollector(bytesMax: .max)
+        let collected = collector.body
         try await response.body.write(collector)
         return TestResponse(status: response.status, headers: response.headers, body: String(buffer: collected.bytes))
     }
@@ -91,7 +106,10 @@ struct Site: Sendable {
 final class Gate: Sendable {
     private let state = Lock<(calls: Int, isOpen: Bool)>((0, true))
     var calls: Int { state.withLock { $0.calls } }
-    func open(_ isOpen: Bool = true) { state.withLock { $0.isOpen = isOpen } }
+
+    func open(_ isOpen: Bool = true) {
+        state.withLock { $0.isOpen = isOpen }
+    }
 
     @discardableResult
     func pass() async throws -> Int {
@@ -99,7 +117,9 @@ final class Gate: Sendable {
             state.calls += 1
             return state.calls
         }
-        while !state.withLock({ $0.isOpen }) { try await Task.sleep(for: .milliseconds(2)) }
+        while !state.withLock({ $0.isOpen }) {
+            try await Task.sleep(for: .milliseconds(2))
+        }
         return call
     }
 }

@@ -17,11 +17,16 @@ import Testing
         let bench = try GossipBench()
         let others: [UInt64] = [3, 7, 8]
         let connections = others.map { bench.accept(GossipBench.record($0)) }
-        for id in bench.advance(by: .seconds(1), answering: others).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in bench.advance(by: .seconds(1), answering: others).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         _ = bench.advance(by: .seconds(20), answering: others)
-        var machine = bench.machine, effects: [GossipMachine.Effect] = [], acks = 0
+        var machine = bench.machine
+        var effects: [GossipMachine.Effect] = []
+        var acks = 0
         effects.reserveCapacity(16)
-        let now = bench.now, placement = machine.snapshot().digest
+        let now = bench.now
+        let placement = machine.snapshot().digest
         func ping(_ sequence: UInt64) {
             let message = GossipMessage.ping(sequence: sequence, placement: placement, updates: [])
             machine.handle(.message(message, from: GossipBench.id(7), on: connections[1]), now: now, into: &effects)
@@ -30,7 +35,9 @@ import Testing
         }
         ping(0)  // The first ping allocates, because it copies storage that is shared with the bench's machine.
         let before = peercache_test_allocations()
-        for sequence in 1...1_000 as ClosedRange<UInt64> { ping(sequence) }
+        for sequence in 1...1_000 as ClosedRange<UInt64> {
+            ping(sequence)
+        }
         let counted = peercache_test_allocations() - before
         #expect(counted <= allocationsMax)
         #expect(acks == 1_001)

@@ -10,7 +10,9 @@ final class GossipBench {
     private var accepted: UInt64 = 0
 
     /// Returns a peer ID for tests. The IDs sort by `number`, and each has a distinct origin tag.
-    static func id(_ number: UInt64) -> PeerID { PeerID(high: number, low: number) }
+    static func id(_ number: UInt64) -> PeerID {
+        PeerID(high: number, low: number)
+    }
 
     static func record(_ number: UInt64, incarnation: UInt32 = 1) -> MemberRecord {
         var record = MemberRecord(id: id(number), address: GossipNetwork.address(Int(number)))
@@ -18,14 +20,21 @@ final class GossipBench {
         return record
     }
 
-    static func hours(_ count: UInt64) -> UInt64 { (count * 3_600_000) << 16 }
+    static func hours(_ count: UInt64) -> UInt64 {
+        (count * 3_600_000) << 16
+    }
 
     init(
-        _ number: UInt64 = 5, me: MemberRecord? = nil, configuration: GossipConfiguration = GossipConfiguration(), joined: Bool = true
+        _ number: UInt64 = 5,
+        me: MemberRecord? = nil,
+        configuration: GossipConfiguration = GossipConfiguration(),
+        joined: Bool = true
     ) throws {
         machine = try GossipMachine(configuration, me: me ?? Self.record(number), seed: 1)
         now = Instant(nanoseconds: 0, hlc: Self.hours(500_000))
-        if joined { _ = handle(.command(.join)) }
+        if joined {
+            _ = handle(.command(.join))
+        }
     }
 
     /// Advances the time while `peers` respond to probes immediately, and returns all effects.
@@ -40,7 +49,8 @@ final class GossipBench {
     /// Simulates the responses of `peers`, which acknowledge pings and reject relay requests with a nack.
     /// - Returns: The given effects, followed by the effects of the responses.
     func answer(_ initial: [Effect], of peers: [UInt64]) -> [Effect] {
-        var effects = initial, fresh = initial
+        var effects = initial
+        var fresh = initial
         for _ in 0..<3 {
             fresh = fresh.flatMap { effect -> [Effect] in
                 guard case .send(let message, let to, let connection?) = effect, peers.contains(where: { Self.id($0) == to }) else {
@@ -50,8 +60,10 @@ final class GossipBench {
                 switch message {
                 case .ping(let sequence, _, _):
                     return handle(.message(.ack(sequence: sequence, placement: placement, updates: []), from: to, on: connection))
-                case .relay(let sequence, _, _): return handle(.message(.nack(sequence: sequence, updates: []), from: to, on: connection))
-                default: return []
+                case .relay(let sequence, _, _):
+                    return handle(.message(.nack(sequence: sequence, updates: []), from: to, on: connection))
+                default:
+                    return []
                 }
             }
             effects += fresh
@@ -94,53 +106,134 @@ final class GossipBench {
     func nextDial() -> (id: ConnectionID, address: PeerAddress, expecting: PeerID?)? {
         for _ in 0..<10_000 {
             for effect in advance(by: .milliseconds(1)) {
-                if case .dial(let id, let address, let expecting, _) = effect { return (id, address, expecting) }
+                if case .dial(let id, let address, let expecting, _) = effect {
+                    return (id, address, expecting)
+                }
             }
         }
         return nil
     }
 
-    func status(_ number: UInt64) -> MemberStatus? { machine.snapshot().member(Self.id(number))?.status }
+    func status(_ number: UInt64) -> MemberStatus? {
+        machine.snapshot().member(Self.id(number))?.status
+    }
 }
 
 extension [GossipMachine.Effect] {
     var events: [MembershipEvent] {
-        compactMap { if case .event(let event) = $0, !event.isPlacementChange { event } else { nil } }
+        compactMap {
+            if case .event(let event) = $0, !event.isPlacementChange {
+                event
+            } else {
+                nil
+            }
+        }
     }
-    var traces: [GossipTrace] { compactMap { if case .trace(let trace) = $0 { trace } else { nil } } }
-    var dialled: [PeerAddress] { compactMap { if case .dial(_, let address, _, _) = $0 { address } else { nil } } }
-    var dialIDs: [ConnectionID] { compactMap { if case .dial(let id, _, _, _) = $0 { id } else { nil } } }
+
+    var traces: [GossipTrace] {
+        compactMap {
+            if case .trace(let trace) = $0 {
+                trace
+            } else {
+                nil
+            }
+        }
+    }
+
+    var dialled: [PeerAddress] {
+        compactMap {
+            if case .dial(_, let address, _, _) = $0 {
+                address
+            } else {
+                nil
+            }
+        }
+    }
+
+    var dialIDs: [ConnectionID] {
+        compactMap {
+            if case .dial(let id, _, _, _) = $0 {
+                id
+            } else {
+                nil
+            }
+        }
+    }
+
     var resolves: Int { count { $0 == .resolve } }
+
     /// The updates sent to the given peer in any kind of message.
     func claims(_ number: UInt64) -> [MemberUpdate] {
         flatMap { effect -> [MemberUpdate] in
             guard case .send(let message, GossipBench.id(number), _) = effect else { return [] }
             switch message {
-            case .ping(_, _, let claims), .ack(_, _, let claims), .updates(_, let claims), .relay(_, _, let claims): return claims
-            default: return []
+            case .ping(_, _, let claims), .ack(_, _, let claims), .updates(_, let claims), .relay(_, _, let claims):
+                return claims
+            default:
+                return []
             }
         }
     }
+
     typealias Question = (sequence: UInt64, claims: [MemberUpdate], connection: ConnectionID?)
+
     func pings(_ number: UInt64) -> [Question] {
         compactMap {
-            if case .send(.ping(let sequence, _, let claims), GossipBench.id(number), let on) = $0 { (sequence, claims, on) } else { nil }
+            if case .send(.ping(let sequence, _, let claims), GossipBench.id(number), let on) = $0 {
+                (sequence, claims, on)
+            } else {
+                nil
+            }
         }
     }
+
     func acks(_ number: UInt64) -> [Question] {
         compactMap {
-            if case .send(.ack(let sequence, _, let claims), GossipBench.id(number), let on) = $0 { (sequence, claims, on) } else { nil }
+            if case .send(.ack(let sequence, _, let claims), GossipBench.id(number), let on) = $0 {
+                (sequence, claims, on)
+            } else {
+                nil
+            }
         }
     }
+
     func sent(to number: UInt64) -> [GossipMessage] {
-        compactMap { if case .send(let message, GossipBench.id(number), _) = $0 { message } else { nil } }
+        compactMap {
+            if case .send(let message, GossipBench.id(number), _) = $0 {
+                message
+            } else {
+                nil
+            }
+        }
     }
+
     var relays: [(sequence: UInt64, target: PeerID, to: PeerID)] {
-        compactMap { if case .send(.relay(let sequence, let target, _), let to, _) = $0 { (sequence, target, to) } else { nil } }
+        compactMap {
+            if case .send(.relay(let sequence, let target, _), let to, _) = $0 {
+                (sequence, target, to)
+            } else {
+                nil
+            }
+        }
     }
-    var accusations: [Accusation] { compactMap { if case .send(.accusation(let step), _, _) = $0 { step } else { nil } } }
+
+    var accusations: [Accusation] {
+        compactMap {
+            if case .send(.accusation(let step), _, _) = $0 {
+                step
+            } else {
+                nil
+            }
+        }
+    }
 }
 
 extension MembershipEvent {
-    var isPlacementChange: Bool { if case .placementChanged = self { true } else { false } }
+    var isPlacementChange: Bool {
+        if case .placementChanged = self {
+            true
+        } else {
+            false
+        }
+    }
 }

@@ -13,7 +13,9 @@ import PeerCacheTestTraits
         _ = bench.handle(.command(.join))
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.handle(.discovered(seeds, failed: false))
-        for id: ConnectionID in 1...2 { _ = bench.handle(.connection(id, .refused)) }
+        for id: ConnectionID in 1...2 {
+            _ = bench.handle(.connection(id, .refused))
+        }
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.handle(.connection(3, .timedOut))
         #expect(bench.machine.bootstrapStatus == nil)
@@ -21,15 +23,19 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func searchContinuesWhileOnlyNewMembersAreKnown(findsCluster: Bool) throws {
         let bench = try GossipBench()
-        var (newcomer, established) = (GossipBench.record(7), GossipBench.record(8))
-        (newcomer.started, established.started) = (bench.now.hlc, bench.now.hlc - GossipBench.hours(1))
+        var newcomer = GossipBench.record(7)
+        var established = GossipBench.record(8)
+        newcomer.started = bench.now.hlc
+        established.started = bench.now.hlc - GossipBench.hours(1)
         _ = bench.handle(.discovered(seeds, failed: false))
         _ = bench.accept(newcomer)
         #expect(bench.machine.isSearching)
         if findsCluster {
             _ = bench.accept(established)
         } else {
-            for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
+            for id: ConnectionID in 1...3 {
+                _ = bench.handle(.connection(id, .refused))
+            }
         }
         #expect(!bench.machine.isSearching)
     }
@@ -45,7 +51,9 @@ import PeerCacheTestTraits
     /// Without a discovery result, the peer cannot know that there are no others.
     @Test(arguments: [true, false]) func peerIsUndiscoveredUntilDiscoveryResponds(fails: Bool) throws {
         let bench = try GossipBench()
-        if fails { _ = bench.handle(.discovered([], failed: true)) }
+        if fails {
+            _ = bench.handle(.discovered([], failed: true))
+        }
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.advance(by: .seconds(11))
         #expect(bench.machine.bootstrapStatus == .undiscovered)
@@ -84,7 +92,9 @@ import PeerCacheTestTraits
         configuration.expectsOwnAddressInDiscovery = true
         let bench = try GossipBench(configuration: configuration)
         _ = bench.handle(.discovered(seeds, failed: false))
-        for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
+        for id: ConnectionID in 1...3 {
+            _ = bench.handle(.connection(id, .refused))
+        }
         #expect(bench.machine.bootstrapStatus == .unlisted)
         #expect(bench.advance(by: .milliseconds(1_500)).contains(.resolve), "discovery is retried soon")
         if isListedLater {
@@ -102,8 +112,19 @@ import PeerCacheTestTraits
     @Test func partlyFailedDiscoveryDoesNotCountAsResponse() throws {
         let bench = try GossipBench()
         let effects = bench.handle(.discovered(seeds, failed: true))
-        #expect(effects.contains { if case .dial = $0 { true } else { false } }, "the known addresses are dialled")
-        for id: ConnectionID in 1...3 { _ = bench.handle(.connection(id, .refused)) }
+        #expect(
+            effects.contains {
+                if case .dial = $0 {
+                    true
+                } else {
+                    false
+                }
+            },
+            "the known addresses are dialled"
+        )
+        for id: ConnectionID in 1...3 {
+            _ = bench.handle(.connection(id, .refused))
+        }
         #expect(bench.machine.bootstrapStatus == .searching)
         _ = bench.advance(by: .seconds(11))
         #expect(bench.machine.bootstrapStatus == .undiscovered)
@@ -113,7 +134,9 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         var newcomer = GossipBench.record(7)
         newcomer.started = bench.now.hlc
-        if knowsNewcomer { _ = bench.accept(newcomer) }
+        if knowsNewcomer {
+            _ = bench.accept(newcomer)
+        }
         _ = bench.handle(.discovered([], failed: true))
         #expect(bench.advance(by: .milliseconds(1_500)).contains(.resolve))
         _ = bench.handle(.discovered(seeds, failed: false))
@@ -127,9 +150,13 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         _ = bench.handle(.discovered(seeds, failed: false))
         let dialled = try #require(bench.machine.bootstrapStatus.map { _ in seeds })
-        for id: ConnectionID in 1...2 { _ = bench.handle(.connection(id, .refused)) }
+        for id: ConnectionID in 1...2 {
+            _ = bench.handle(.connection(id, .refused))
+        }
         _ = bench.handle(.connection(3, .foreign(reason)))
-        guard reason != .version, reason != .settings else { return #expect(bench.machine.bootstrapStatus == nil) }
+        guard reason != .version, reason != .settings else {
+            return #expect(bench.machine.bootstrapStatus == nil)
+        }
         guard case .foreign(let address, reason) = bench.machine.bootstrapStatus else {
             Issue.record("\(bench.machine.bootstrapStatus as Any)")
             return
@@ -147,7 +174,9 @@ import PeerCacheTestTraits
         var effects = bench.advance(by: .seconds(59))
         #expect(bench.machine.bootstrapStatus == .foreign(seeds[0], .secret))
         for _ in 0..<20 {
-            for id in effects.dialIDs { _ = bench.handle(.connection(id, .refused)) }
+            for id in effects.dialIDs {
+                _ = bench.handle(.connection(id, .refused))
+            }
             effects = bench.advance(by: .seconds(1))
         }
         #expect(bench.machine.bootstrapStatus == nil)

@@ -8,7 +8,9 @@ import PeerCacheTestTraits
 
     private func cluster(_ count: Int, seed: UInt64) throws -> GossipNetwork {
         var network = GossipNetwork(seed: seed)
-        for index in 0..<count { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[..<count])) }
+        for index in 0..<count {
+            try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[..<count]))
+        }
         let took = network.advance(upTo: .seconds(10)) { $0.agrees }
         #expect(took != nil, "the cluster did not form, seed \(seed)")
         network.advance(by: .seconds(3))
@@ -19,11 +21,22 @@ import PeerCacheTestTraits
         let network = try cluster(count, seed: seed)
         #expect(network.agrees, "seed \(seed)")
         for one in 0..<count {
-            for other in 0..<one { #expect(network.streamCount(one, other) == 1, "\(one) to \(other), seed \(seed)") }
+            for other in 0..<one {
+                #expect(network.streamCount(one, other) == 1, "\(one) to \(other), seed \(seed)")
+            }
         }
         // No peer is declared dead while the cluster forms.
         for process in network.processes {
-            #expect(process.events.allSatisfy { if case .dead = $0 { false } else { $0 != .selfRefuted } }, "seed \(seed)")
+            #expect(
+                process.events.allSatisfy {
+                    if case .dead = $0 {
+                        false
+                    } else {
+                        $0 != .selfRefuted
+                    }
+                },
+                "seed \(seed)"
+            )
         }
     }
 
@@ -32,7 +45,9 @@ import PeerCacheTestTraits
         network.crash(1)
         let took = network.advance(upTo: .seconds(2)) { $0.agrees }
         #expect(try #require(took, "seed \(seed)") < .seconds(1), "seed \(seed)")
-        for index in network.up { #expect(network.status(of: 1, at: index) == .dead, "seed \(seed)") }
+        for index in network.up {
+            #expect(network.status(of: 1, at: index) == .dead, "seed \(seed)")
+        }
     }
 
     @Test(arguments: [21, 22, 23] as [UInt64]) func restartAtSameAddressCreatesNewMember(seed: UInt64) throws {
@@ -54,7 +69,9 @@ import PeerCacheTestTraits
         let took = network.advance(upTo: .seconds(15)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")
         // Each side of the partition declared the other side's peers dead. Every peer must have refuted the report of its own death.
-        for process in network.processes { #expect(process.events.contains(.selfRefuted), "seed \(seed)") }
+        for process in network.processes {
+            #expect(process.events.contains(.selfRefuted), "seed \(seed)")
+        }
         network.advance(by: .seconds(30))
         #expect(network.agrees, "stays healed, seed \(seed)")
     }
@@ -67,7 +84,16 @@ import PeerCacheTestTraits
         network.advance(by: .seconds(20))
         #expect(network.agrees, "seed \(seed)")
         for process in network.processes {
-            #expect(process.events.allSatisfy { if case .dead = $0 { false } else { true } }, "seed \(seed)")
+            #expect(
+                process.events.allSatisfy {
+                    if case .dead = $0 {
+                        false
+                    } else {
+                        true
+                    }
+                },
+                "seed \(seed)"
+            )
         }
     }
 
@@ -88,7 +114,14 @@ import PeerCacheTestTraits
         }
         for process in network.processes {
             #expect(
-                process.events.allSatisfy { if case .dead = $0 { false } else { true } }, "a leave is not reported as a crash, seed \(seed)"
+                process.events.allSatisfy {
+                    if case .dead = $0 {
+                        false
+                    } else {
+                        true
+                    }
+                },
+                "a leave is not reported as a crash, seed \(seed)"
             )
         }
     }
@@ -102,7 +135,9 @@ import PeerCacheTestTraits
         try network.start(at: Self.addresses[2], discovery: stale)
         network.advance(by: .seconds(20))
         #expect(network.placed(0).count == 1 && network.placed(2).count == 1, "seed \(seed)")
-        for index in 0..<3 { network.setDiscovery(Array(Self.addresses[..<3]), at: index) }
+        for index in 0..<3 {
+            network.setDiscovery(Array(Self.addresses[..<3]), at: index)
+        }
         let took = network.advance(upTo: .seconds(10)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")
         let warnings = network.processes[2].events.filter { $0 == .foreignPeer(stale[0], .cluster) }
@@ -112,8 +147,12 @@ import PeerCacheTestTraits
     /// Four peers form two separate clusters of two. A fifth peer then discovers all four peers.
     @Test(arguments: [71, 72] as [UInt64]) func separateClustersMergeOnContact(seed: UInt64) throws {
         var network = GossipNetwork(seed: seed)
-        for index in 0..<2 { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[0..<2])) }
-        for index in 2..<4 { try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[2..<4])) }
+        for index in 0..<2 {
+            try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[0..<2]))
+        }
+        for index in 2..<4 {
+            try network.start(at: Self.addresses[index], discovery: Array(Self.addresses[2..<4]))
+        }
         network.advance(by: .seconds(5))
         #expect(network.placed(0).count == 2, "seed \(seed)")
         try network.start(at: Self.addresses[4], discovery: Array(Self.addresses[..<4]))
@@ -123,16 +162,29 @@ import PeerCacheTestTraits
 
     @Test(arguments: [81, 82] as [UInt64]) func connectionResetDoesNotKillLivePeer(seed: UInt64) throws {
         var network = try cluster(5, seed: seed)
-        for other in 1..<5 { network.reset(0, other) }
+        for other in 1..<5 {
+            network.reset(0, other)
+        }
         network.refusing = [Self.addresses[0]]
         network.advance(by: .milliseconds(60))
         network.refusing = []
         network.advance(by: .seconds(2))
         #expect(network.agrees, "seed \(seed)")
         for process in network.processes {
-            #expect(process.events.allSatisfy { if case .dead = $0 { false } else { true } }, "seed \(seed)")
+            #expect(
+                process.events.allSatisfy {
+                    if case .dead = $0 {
+                        false
+                    } else {
+                        true
+                    }
+                },
+                "seed \(seed)"
+            )
         }
-        for other in 1..<5 { #expect(network.streamCount(0, other) == 1, "seed \(seed)") }
+        for other in 1..<5 {
+            #expect(network.streamCount(0, other) == 1, "seed \(seed)")
+        }
     }
 
     /// Two peers cannot reach each other, but a third peer can reach both. The third peer must keep both as members, and their status must
@@ -142,7 +194,13 @@ import PeerCacheTestTraits
         network.blocked = [[0, 1]]
         network.advance(by: .seconds(120))
         #expect(network.placed(2).count == 3, "seed \(seed)")
-        let deaths = network.processes[0].events.count { if case .dead = $0 { true } else { false } }
+        let deaths = network.processes[0].events.count {
+            if case .dead = $0 {
+                true
+            } else {
+                false
+            }
+        }
         #expect(deaths <= 4, "seed \(seed): \(deaths)")
         network.blocked = []
         let took = network.advance(upTo: .seconds(15)) { $0.agrees }
@@ -159,7 +217,8 @@ import PeerCacheTestTraits
             network.advance(by: .seconds(10))
             return network.log
         }
-        let first = try run(), second = try run()
+        let first = try run()
+        let second = try run()
         #expect(first.count > 500 && first == second)
     }
 }

@@ -14,9 +14,17 @@ import PeerCacheTestTraits
         _ = bench.accept(GossipBench.record(3))
         _ = bench.advance(by: .milliseconds(20))
         #expect(
-            bench.handle(.discovered([peer.address], failed: false)).dialIDs.last == 2, "dial 1 was a dial-back to the address of peer 3")
+            bench.handle(.discovered([peer.address], failed: false)).dialIDs.last == 2,
+            "dial 1 was a dial-back to the address of peer 3"
+        )
         let effects = bench.handle(.connection(2, .established(peer)))
-        let digests = effects.filter { if case .send(.digest, peer.id, 2) = $0 { true } else { false } }
+        let digests = effects.filter {
+            if case .send(.digest, peer.id, 2) = $0 {
+                true
+            } else {
+                false
+            }
+        }
         #expect(effects.events == [.joined(peer)] && digests.count == 1)
         let gossiped = effects.claims(3).filter { $0.id == peer.id }
         #expect(gossiped.map(\.record) == [peer], "the record is gossiped immediately")
@@ -37,7 +45,9 @@ import PeerCacheTestTraits
     @Test func brokenConnectionIsRedialledWithinTwentyMilliseconds() throws {
         let bench = try GossipBench()
         let connection = bench.accept(peer)
-        for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in bench.advance(by: .milliseconds(10)).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         _ = bench.handle(.connection(connection, .resetByPeer))
         let broken = bench.now
         let first = try #require(bench.nextDial())
@@ -47,7 +57,8 @@ import PeerCacheTestTraits
     @Test func backoffDoublesUpToFiveSeconds() throws {
         let bench = try GossipBench()
         _ = bench.handle(.discovered([peer.address], failed: false))
-        var id: ConnectionID = 1, waits: [Duration] = []
+        var id: ConnectionID = 1
+        var waits: [Duration] = []
         for _ in 0..<12 {
             _ = bench.handle(.connection(id, .timedOut))
             let failed = bench.now
@@ -75,7 +86,9 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let duplicate = bench.accept(peer)
         let before = bench.advance(by: .milliseconds(10)).dialIDs
-        for id in before { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in before {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         let effects = bench.handle(.connection(duplicate, .closedByPeer(.duplicate)))
         #expect(effects.traces.isEmpty, "no crash vote starts")
         let leaving = bench.accept(peer)
@@ -105,7 +118,8 @@ import PeerCacheTestTraits
         #expect(answers.contains { $0.isTable })
         #expect(
             bench.handle(.message(.fetch([GossipBench.id(5)]), from: GossipBench.id(4), on: outbound)).isEmpty,
-            "a message from another peer is ignored")
+            "a message from another peer is ignored"
+        )
     }
 
     /// The machine requests a member's record, and the connection closes before the response arrives. The next summary must trigger a new
@@ -127,11 +141,14 @@ import PeerCacheTestTraits
     /// The delay must grow, because a protocol error is likely to recur as soon as the peers reconnect.
     @Test func redialDelayDoublesAfterEachProtocolError() throws {
         var configuration = GossipConfiguration()
-        (configuration.period, configuration.freshDialsMax) = (.seconds(60), 0)  // Prevents probes from dialling.
+        configuration.period = .seconds(60)
+        configuration.freshDialsMax = 0  // Prevents probes from dialling.
         let bench = try GossipBench(configuration: configuration)
         var connection = bench.accept(peer)
         // The machine dials the advertised address twice to check it.
-        for id in 1...2 as ClosedRange<ConnectionID> { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in 1...2 as ClosedRange<ConnectionID> {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         for pause in [1, 2, 4, 8] {
             let before = bench.now
             #expect(bench.handle(.connection(connection, .closedByPeer(.protocolError))).traces.isEmpty, "no crash vote starts")
@@ -163,7 +180,15 @@ import PeerCacheTestTraits
         bench.now = bench.now + .seconds(30)
         let effects = bench.handle(.tick)
         #expect(effects.events.isEmpty && bench.status(7) == .alive)
-        #expect(effects.traces.contains { if case .stoodStill = $0 { true } else { false } })
+        #expect(
+            effects.traces.contains {
+                if case .stoodStill = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
         #expect(bench.advance(by: .milliseconds(999)).events.isEmpty)
     }
 
@@ -183,7 +208,16 @@ import PeerCacheTestTraits
         let passed = pause.nanosecondsSaturating
         bench.now = Instant(nanoseconds: bench.now.nanoseconds + passed, hlc: bench.now.hlc + UInt64(passed / 1_000_000) << 16)
         let effects = bench.handle(.tick)
-        #expect(effects.count < 200 && effects.traces.contains { if case .stoodStill = $0 { true } else { false } })
+        #expect(
+            effects.count < 200
+                && effects.traces.contains {
+                    if case .stoodStill = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                }
+        )
         #expect(effects.events.isEmpty, "no member is suspected or declared dead")
         #expect(try #require(bench.machine.nextDeadline) > bench.now)
         let ticks = (0..<1_000).prefix { _ in
@@ -212,14 +246,18 @@ import PeerCacheTestTraits
         configuration.dialsMax = 4
         let bench = try GossipBench(configuration: configuration)
         let connection = bench.accept(GossipBench.record(1))
-        for id: ConnectionID in 1...2 { _ = bench.handle(.connection(id, .timedOut)) }  // Fails the address checks for member 1.
+        for id: ConnectionID in 1...2 {
+            _ = bench.handle(.connection(id, .timedOut))
+        }  // Fails the address checks for member 1.
         let members = (10..<20).map { GossipBench.record($0) }
         let table = GossipMessage.sync(members.map { Member($0, status: .alive) })
         var effects = bench.handle(.message(table, from: GossipBench.id(1), on: connection))
         effects += bench.advance(by: .milliseconds(150))
         let waiting = members.filter { !effects.dialled.contains($0.address) }
         #expect(effects.dialled.count == 4 && waiting.count == 6)
-        for (index, member) in waiting.enumerated() where index != unconnected { _ = bench.accept(member) }
+        for (index, member) in waiting.enumerated() where index != unconnected {
+            _ = bench.accept(member)
+        }
         let freed = bench.handle(.connection(try #require(effects.dialIDs.last), .timedOut)) + bench.advance(by: .milliseconds(1))
         #expect(freed.dialled == [waiting[unconnected].address])
     }

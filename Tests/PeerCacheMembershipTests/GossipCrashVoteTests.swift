@@ -10,8 +10,12 @@ import PeerCacheTestTraits
     private func bench(_ others: [UInt64]) throws -> (GossipBench, [UInt64: ConnectionID]) {
         let bench = try GossipBench()
         var connections: [UInt64: ConnectionID] = [:]
-        for number in others { connections[number] = bench.accept(GossipBench.record(number)) }
-        for id in bench.advance(by: .seconds(1), answering: others).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for number in others {
+            connections[number] = bench.accept(GossipBench.record(number))
+        }
+        for id in bench.advance(by: .seconds(1), answering: others).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         _ = bench.advance(by: .seconds(20), answering: others)
         return (bench, connections)
     }
@@ -21,20 +25,31 @@ import PeerCacheTestTraits
         var effects: [GossipMachine.Effect] = []
         for _ in 0..<Int(duration.nanosecondsSaturating / 10_000_000) {
             var fresh = bench.advance(by: .milliseconds(10), answering: others)
-            for id in fresh.dialIDs { fresh += bench.handle(.connection(id, .refused)) }
+            for id in fresh.dialIDs {
+                fresh += bench.handle(.connection(id, .refused))
+            }
             effects += fresh
         }
         return effects
     }
 
     /// Resets the connection to member 7. The machine then checks its own connectivity by pinging other members, and `others` respond.
-    private func breakConnection(_ bench: GossipBench, _ connections: [UInt64: ConnectionID], answering others: [UInt64])
+    private func breakConnection(
+        _ bench: GossipBench,
+        _ connections: [UInt64: ConnectionID],
+        answering others: [UInt64]
+    )
         -> [GossipMachine.Effect]
     {
         bench.answer(bench.handle(.connection(connections[7] ?? 0, .resetByPeer)), of: others)
     }
 
-    private func vote(_ bench: GossipBench, _ from: UInt64, _ connections: [UInt64: ConnectionID], _ step: Accusation.Step = .vote)
+    private func vote(
+        _ bench: GossipBench,
+        _ from: UInt64,
+        _ connections: [UInt64: ConnectionID],
+        _ step: Accusation.Step = .vote
+    )
         -> [GossipMachine.Effect]
     {
         let message = GossipMessage.accusation(Accusation(step, peer.id, incarnation: 1))
@@ -52,7 +67,8 @@ import PeerCacheTestTraits
         let second = refuse(bench, answering: [3, 8], for: .milliseconds(200))
         #expect(
             second.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)) && second.events.isEmpty,
-            "one vote does not declare a member dead")
+            "one vote does not declare a member dead"
+        )
         #expect(vote(bench, 3, connections).events == [.dead(peer.id, cause: .crashed)])
     }
 
@@ -122,7 +138,9 @@ import PeerCacheTestTraits
         for _ in 0..<90 {
             let fresh = bench.advance(by: .milliseconds(10), answering: [3, 8])
             events += fresh.events
-            for id in fresh.dialIDs { events += bench.handle(.connection(id, .timedOut)).events }
+            for id in fresh.dialIDs {
+                events += bench.handle(.connection(id, .timedOut)).events
+            }
         }
         #expect(events.isEmpty || events == [.suspected(peer.id)])
         #expect(vote(bench, 3, connections).events.isEmpty)

@@ -4,5 +4,7 @@ import PeerCacheCore
 
 extension GossipMachine {
     /// Returns the connection used for gossip to this peer, or `nil` if none is open.
-    func connection(to peer: PeerID) -> ConnectionID? { links[peer].flatMap { preferredConnection($0) } }
+    func connection(to peer: PeerID) -> ConnectionID? {
+        links[peer].flatMap { preferredConnection($0) }
+    }
 }

@@ -13,12 +13,22 @@ import PeerCacheTestTraits
         let claims = members.map { MemberUpdate($0, withRecord: true) }
         return bench.handle(.message(.updates(placement: bench.machine.snapshot().digest, claims), from: sender, on: connection))
     }
-    private func member(_ number: UInt64, _ incarnation: UInt32, _ status: MemberStatus, _ cause: DeathCause? = nil, at bench: GossipBench)
+
+    private func member(
+        _ number: UInt64,
+        _ incarnation: UInt32,
+        _ status: MemberStatus,
+        _ cause: DeathCause? = nil,
+        at bench: GossipBench
+    )
         -> Member
     {
         Member(
-            GossipBench.record(number, incarnation: incarnation), status: status, cause: cause ?? (status == .dead ? .crashed : nil),
-            since: status.isPresent ? 0 : bench.now.hlc)
+            GossipBench.record(number, incarnation: incarnation),
+            status: status,
+            cause: cause ?? (status == .dead ? .crashed : nil),
+            since: status.isPresent ? 0 : bench.now.hlc
+        )
     }
 
     @Test func purgingDepartedMemberRestoresDigest() throws {
@@ -56,18 +66,31 @@ import PeerCacheTestTraits
     @Test(arguments: [1, 2, 3, 4] as [UInt64]) func updateOrderDoesNotMatter(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let statuses: [MemberStatus] = [.alive, .suspect, .leaving, .left, .dead]
-        let one = try GossipBench(), other = try GossipBench()
-        let first = one.accept(GossipBench.record(3)), second = other.accept(GossipBench.record(3))
+        let one = try GossipBench()
+        let other = try GossipBench()
+        let first = one.accept(GossipBench.record(3))
+        let second = other.accept(GossipBench.record(3))
         var updates: [Member] = []
         for _ in 0..<200 {
             let status = statuses[Int(random.next() % 5)]
             var entry = member(
-                10 + random.next() % 12, UInt32(1 + random.next() % 4), status, .init(rawValue: UInt8(random.next() % 3)), at: one)
-            if !status.isPresent { entry.since -= random.next() % 1000 }
+                10 + random.next() % 12,
+                UInt32(1 + random.next() % 4),
+                status,
+                .init(rawValue: UInt8(random.next() % 3)),
+                at: one
+            )
+            if !status.isPresent {
+                entry.since -= random.next() % 1000
+            }
             updates.append(entry)
         }
-        for entry in updates { _ = receive(one, [entry], on: first) }
-        for entry in updates.shuffled(using: &random) + updates { _ = receive(other, [entry], on: second) }
+        for entry in updates {
+            _ = receive(one, [entry], on: first)
+        }
+        for entry in updates.shuffled(using: &random) + updates {
+            _ = receive(other, [entry], on: second)
+        }
         let views = (one.machine.snapshot(), other.machine.snapshot())
         #expect(views.0.members == views.1.members && views.0.digest == views.1.digest, "seed \(seed)")
         #expect(views.0.members.map(\.record.id) == views.0.members.map(\.record.id).sorted())
@@ -87,7 +110,8 @@ import PeerCacheTestTraits
 
     @Test func deathReportAboutResponsiveMemberIsChallenged() throws {
         let bench = try GossipBench()
-        let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
+        let connection = bench.accept(GossipBench.record(3))
+        let accused = bench.accept(GossipBench.record(7))
         let death = member(7, 1, .dead, at: bench)
         let effects = receive(bench, [death], on: connection)
         #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: sender)] && effects.events.isEmpty)
@@ -102,7 +126,8 @@ import PeerCacheTestTraits
 
     @Test func responseToChallengeCancelsDeathReport() throws {
         let bench = try GossipBench()
-        let connection = bench.accept(GossipBench.record(3)), accused = bench.accept(GossipBench.record(7))
+        let connection = bench.accept(GossipBench.record(3))
+        let accused = bench.accept(GossipBench.record(7))
         let challenge = try #require(receive(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
         _ = bench.handle(.message(ack, from: GossipBench.id(7), on: accused))
@@ -208,14 +233,18 @@ import PeerCacheTestTraits
             let bench = try GossipBench()
             let connection = bench.accept(GossipBench.record(3))
             var duplicate = member(5, incarnation, status, at: bench)
-            (duplicate.record.address, duplicate.record.hlc) = (GossipNetwork.address(9), 77)
+            duplicate.record.address = GossipNetwork.address(9)
+            duplicate.record.hlc = 77
             let effects = receive(bench, [duplicate], on: connection)
             #expect(
-                effects.events.contains(.duplicateSuspected) && !effects.events.contains(.duplicateIdentity), "\(status) \(incarnation)")
+                effects.events.contains(.duplicateSuspected) && !effects.events.contains(.duplicateIdentity),
+                "\(status) \(incarnation)"
+            )
             #expect(effects.dialled == [GossipNetwork.address(9)])
             #expect(
                 bench.machine.me.incarnation > incarnation,
-                "the incarnation must increase, or peers would keep the record that arrived first")
+                "the incarnation must increase, or peers would keep the record that arrived first"
+            )
             let again = receive(bench, [duplicate], on: connection)
             #expect(again.dialled.isEmpty && again.events.isEmpty, "one dial per second, one event per 10 minutes")
         }
@@ -238,9 +267,16 @@ import PeerCacheTestTraits
         let existing = MemberUpdate(Member(GossipBench.record(3), status: .alive), withRecord: true)
         let reply = GossipMessage.updates(placement: bench.machine.snapshot().digest, [existing])
         #expect(
-            effects.filter { if case .trace = $0 { false } else { true } } == [
+            effects.filter {
+                if case .trace = $0 {
+                    false
+                } else {
+                    true
+                }
+            } == [
                 .send(reply, to: joiner.id, on: GossipMachine.inbound(50)), .close(GossipMachine.inbound(50), .protocolError),
-            ])
+            ]
+        )
     }
 
     /// Gossip reports another process with the same origin tag, so the machine dials that process. Whichever of the two started later must
@@ -270,7 +306,8 @@ import PeerCacheTestTraits
         #expect(effects.traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil)
         let updates = Array(repeating: member(7, 1, .alive, at: bench), count: 4_097)
         #expect(
-            receive(bench, updates, on: connection).traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil)
+            receive(bench, updates, on: connection).traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil
+        )
     }
 
     @Test func tableSizeIsBounded() throws {
@@ -286,8 +323,10 @@ import PeerCacheTestTraits
         let departed = bench.machine.snapshot().members.filter { $0.status == .dead }
         #expect(departed.map(\.record.id) == (22..<30).map { GossipBench.id($0) }, "the latest 4 per present member are retained")
         _ = receive(
-            bench, [member(10, 1, .dead, at: bench)].map { Member($0.record, status: .dead, cause: .crashed, since: bench.now.hlc - 19) },
-            on: connection)
+            bench,
+            [member(10, 1, .dead, at: bench)].map { Member($0.record, status: .dead, cause: .crashed, since: bench.now.hlc - 19) },
+            on: connection
+        )
         #expect(bench.status(10) == nil, "a purged member is not added back")
         var effects = receive(bench, (40..<55).map { member($0, 1, .alive, at: bench) }, on: connection)
         effects += receive(bench, (55..<70).map { member($0, 1, .alive, at: bench) }, on: connection)
@@ -299,7 +338,9 @@ import PeerCacheTestTraits
         let bench = try GossipBench()
         let others: [UInt64] = [3, 7, 8, 9, 10]
         let connections = others.map { bench.accept(GossipBench.record($0)) }
-        for id in bench.advance(by: .seconds(2), answering: others).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in bench.advance(by: .seconds(2), answering: others).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         _ = bench.advance(by: .seconds(20), answering: others)
         var events = receive(bench, [7, 8, 9].map { member($0, 2, status, at: bench) }, on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 10]).events
@@ -325,7 +366,9 @@ import PeerCacheTestTraits
         }
         var events = receive(bench, former.map { Member($0, status: .alive) }, on: connections[0]).events
         events += bench.advance(by: .seconds(30), answering: [3, 7]).events
-        for record in former { #expect(events.contains(.suspected(record.id)) && bench.status(record.id.low) != .alive, "\(events)") }
+        for record in former {
+            #expect(events.contains(.suspected(record.id)) && bench.status(record.id.low) != .alive, "\(events)")
+        }
         #expect(!events.contains(.isolated))
     }
 
@@ -336,7 +379,9 @@ import PeerCacheTestTraits
         let connections = [3, 7, 8].map { bench.accept(GossipBench.record($0)) }
         _ = bench.advance(by: .seconds(20), answering: [3, 7, 8])
         var events = receive(bench, [member(7, 2, .dead, at: bench)], on: connections[0]).events
-        for id: UInt64 in [9, 10] { _ = bench.accept(GossipBench.record(id)) }
+        for id: UInt64 in [9, 10] {
+            _ = bench.accept(GossipBench.record(id))
+        }
         events += receive(bench, [member(8, 2, .dead, at: bench)], on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 9, 10]).events
         #expect(bench.status(7) == .dead && bench.status(8) == .dead && bench.status(9) == .alive)
@@ -377,7 +422,16 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .dead)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(1))
         let effects = bench.advance(by: .seconds(1))
-        #expect(bench.status(7) == nil && effects.contains { if case .event(.placementChanged) = $0 { true } else { false } })
+        #expect(
+            bench.status(7) == nil
+                && effects.contains {
+                    if case .event(.placementChanged) = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                }
+        )
         #expect(receive(bench, [death], on: connection).events.isEmpty && bench.status(7) == nil)
         // A departure time in the future is clamped to the current time.
         _ = receive(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)

@@ -17,6 +17,7 @@ struct GossipNetwork {
         var tickAt: Instant?
         var events: [MembershipEvent] = []
     }
+
     /// A connection between two processes. Index 0 is the dialer's end.
     struct Stream {
         var processes: [Int]
@@ -25,6 +26,7 @@ struct GossipNetwork {
         var lastDelivery: [Int64] = [0, 0]
         var stalledAt: Int64?
     }
+
     enum Occurrence {
         case input(GossipMachine.Input, process: Int)
         case tick(process: Int, at: Int64)
@@ -34,6 +36,7 @@ struct GossipNetwork {
         case end(GossipMachine.ConnectionOutcome, stream: Int, end: Int)
         case stall(stream: Int, since: Int64)
     }
+
     struct Logged: Equatable {
         var at: Int64
         var process: Int
@@ -65,7 +68,9 @@ struct GossipNetwork {
         random = SeededRandom(seed: seed)
     }
 
-    static func address(_ number: Int) -> PeerAddress { PeerAddress(host: "10.0.0.\(number)", port: 7600) }
+    static func address(_ number: Int) -> PeerAddress {
+        PeerAddress(host: "10.0.0.\(number)", port: 7600)
+    }
 
     // MARK: Running
 
@@ -81,7 +86,9 @@ struct GossipNetwork {
         return index
     }
 
-    mutating func command(_ command: GossipMachine.Command, at process: Int) { handle(.command(command), at: process) }
+    mutating func command(_ command: GossipMachine.Command, at process: Int) {
+        handle(.command(command), at: process)
+    }
 
     mutating func advance(by duration: Duration) {
         let end = time + duration.nanosecondsSaturating
@@ -97,18 +104,26 @@ struct GossipNetwork {
     mutating func advance(upTo limit: Duration, until condition: (GossipNetwork) -> Bool) -> Duration? {
         let start = time
         while !condition(self) {
-            if time - start >= limit.nanosecondsSaturating { return nil }
+            if time - start >= limit.nanosecondsSaturating {
+                return nil
+            }
             advance(by: .milliseconds(5))
         }
         return .nanoseconds(time - start)
     }
 
-    mutating func setDiscovery(_ answer: [PeerAddress]?, at process: Int) { processes[process].discovery = answer }
+    mutating func setDiscovery(_ answer: [PeerAddress]?, at process: Int) {
+        processes[process].discovery = answer
+    }
 
     /// Simulates `kill -9`, after which the process's streams are reset and its port refuses connections.
     mutating func crash(_ process: Int) {
         processes[process].isUp = false
-        for index in streams.indices { if let end = streams[index].processes.firstIndex(of: process) { cut(index, from: end) } }
+        for index in streams.indices {
+            if let end = streams[index].processes.firstIndex(of: process) {
+                cut(index, from: end)
+            }
+        }
     }
 
     /// Resets the streams between two processes, which both keep running.
@@ -121,17 +136,32 @@ struct GossipNetwork {
 
     mutating func partition(_ groups: [[Int]]) {
         sides = [:]
-        for (side, group) in groups.enumerated() { for process in group { sides[process] = side } }
+        for (side, group) in groups.enumerated() {
+            for process in group {
+                sides[process] = side
+            }
+        }
     }
 
-    mutating func heal() { sides = [:] }
+    mutating func heal() {
+        sides = [:]
+    }
 
     // MARK: Inspection
 
     var up: [Int] { processes.indices.filter { processes[$0].isUp } }
-    func view(_ process: Int) -> MembershipView { processes[process].machine.snapshot() }
-    func placed(_ process: Int) -> [PeerID] { view(process).placed.map(\.id) }
-    func status(of member: Int, at process: Int) -> MemberStatus? { view(process).member(processes[member].id)?.status }
+
+    func view(_ process: Int) -> MembershipView {
+        processes[process].machine.snapshot()
+    }
+
+    func placed(_ process: Int) -> [PeerID] {
+        view(process).placed.map(\.id)
+    }
+
+    func status(of member: Int, at process: Int) -> MemberStatus? {
+        view(process).member(processes[member].id)?.status
+    }
 
     /// Whether the views of all running processes agree. They must have the same digest, and each view must assign slots to exactly the
     /// running processes.
@@ -149,17 +179,26 @@ struct GossipNetwork {
 
     private var hlc: UInt64 { (Self.wallStart + UInt64(time / 1_000_000)) << 16 }
     private var instant: Instant { Instant(nanoseconds: time, hlc: hlc) }
-    private mutating func latency() -> Int64 { 300_000 + Int64(random.next() % 400_000) }
+
+    private mutating func latency() -> Int64 {
+        300_000 + Int64(random.next() % 400_000)
+    }
+
     private func isCut(_ one: Int, _ other: Int) -> Bool {
         sides[one] != sides[other] || blocked.contains([min(one, other), max(one, other)])
     }
 
     private mutating func schedule(_ what: Occurrence, at when: Int64) {
         sequence += 1
-        var low = 0, high = queue.count
+        var low = 0
+        var high = queue.count
         while low < high {
             let middle = (low + high) / 2
-            if queue[middle].time > when { low = middle + 1 } else { high = middle }
+            if queue[middle].time > when {
+                low = middle + 1
+            } else {
+                high = middle
+            }
         }
         queue.insert((max(when, time), sequence, what), at: low)
     }
@@ -194,8 +233,10 @@ struct GossipNetwork {
         case .resolve:
             let answer = processes[index].discovery
             schedule(.input(.discovered(answer ?? [], failed: answer == nil), process: index), at: time + latency())
-        case .event(let event): processes[index].events.append(event)
-        case .trace: break
+        case .event(let event):
+            processes[index].events.append(event)
+        case .trace:
+            break
         }
     }
 
@@ -223,14 +264,18 @@ struct GossipNetwork {
 
     private mutating func cut(_ stream: Int, from end: Int) {
         guard streams[stream].isOpen[1 - end] else { return }
-        if processes[streams[stream].processes[end]].isUp == false { streams[stream].isOpen[end] = false }
+        if processes[streams[stream].processes[end]].isUp == false {
+            streams[stream].isOpen[end] = false
+        }
         send(.end(.resetByPeer, stream: stream, end: 1 - end), over: stream, to: 1 - end)
     }
 
     private mutating func dispatch(_ occurrence: Occurrence) {
         switch occurrence {
         case .input(let input, let process):
-            if processes[process].isUp { handle(input, at: process) }
+            if processes[process].isUp {
+                handle(input, at: process)
+            }
         case .tick(let process, let at):
             if processes[process].isUp, processes[process].tickAt?.nanoseconds == at {
                 processes[process].tickAt = nil
@@ -240,12 +285,16 @@ struct GossipNetwork {
             arrive(from: from, id, address, dialledAt: dialledAt, limit: limit)
         case .handshake(let stream, let end):
             guard streams[stream].isOpen[end] else { return }
-            let (local, remote) = (streams[stream].processes[end], streams[stream].processes[1 - end])
-            if end == 1 { schedule(.handshake(stream: stream, end: 0), at: time + latency()) }
+            let local = streams[stream].processes[end]
+            let remote = streams[stream].processes[1 - end]
+            if end == 1 {
+                schedule(.handshake(stream: stream, end: 0), at: time + latency())
+            }
             handle(.connection(streams[stream].ids[end], .established(processes[remote].machine.me)), at: local)
         case .deliver(let message, let stream, let end):
             guard streams[stream].isOpen[end] else { return }
-            let (local, remote) = (streams[stream].processes[end], streams[stream].processes[1 - end])
+            let local = streams[stream].processes[end]
+            let remote = streams[stream].processes[1 - end]
             handle(.message(message, from: processes[remote].id, on: streams[stream].ids[end]), at: local)
         case .end(let evidence, let stream, let end):
             guard streams[stream].isOpen[end] else { return }
@@ -275,7 +324,9 @@ struct GossipNetwork {
         guard let host, processes[host].isUp, !refusing.contains(address) else {
             return schedule(.input(.connection(id, .refused), process: from), at: back)
         }
-        if host == from { return schedule(.input(.connection(id, .foreign(.isSelf)), process: from), at: back) }
+        if host == from {
+            return schedule(.input(.connection(id, .foreign(.isSelf)), process: from), at: back)
+        }
         processes[host].accepted += 1
         streams.append(Stream(processes: [from, host], ids: [id, GossipMachine.inbound(processes[host].accepted)]))
         schedule(.handshake(stream: streams.count - 1, end: 1), at: back + latency())

@@ -33,7 +33,15 @@ import PeerCacheTestTraits
         let fetched = bench.handle(.observer(observer, .fetch([peer.id, observer]), on: connection))
         #expect(fetched == [.send(.sync([Member(peer, status: .alive)]), to: observer, on: connection)])
         #expect(bench.machine.snapshot().members == before.members && bench.machine.connection(to: observer) == nil)
-        #expect(!bench.advance(by: .seconds(5), answering: [3]).contains { if case .send(_, observer, _) = $0 { true } else { false } })
+        #expect(
+            !bench.advance(by: .seconds(5), answering: [3]).contains {
+                if case .send(_, observer, _) = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
     }
 
     @Test func otherMessagesFromObserverAreIgnored() throws {
@@ -68,10 +76,24 @@ import PeerCacheTestTraits
         let synced = bench.handle(.message(.sync([dead]), from: peer.id, on: dial))
         #expect(synced.events == [.dead(GossipBench.id(7), cause: .crashed)], "an observer has no vote, so it does not verify")
         effects += synced + bench.advance(by: .seconds(10)) + bench.handle(.command(.leave)) + bench.handle(.command(.stopped))
-        let sent = effects.compactMap { if case .send(let message, _, _) = $0 { message } else { nil } }
+        let sent = effects.compactMap {
+            if case .send(let message, _, _) = $0 {
+                message
+            } else {
+                nil
+            }
+        }
         #expect(sent.allSatisfy(GossipMachine.isAllowedFromObserver))
         #expect(sent.count >= 20, "one request per second")
-        #expect(!effects.events.contains { if case .suspected = $0 { true } else { false } })
+        #expect(
+            !effects.events.contains {
+                if case .suspected = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
     }
 
     @Test func observerKeepsTwoConnectionsAndDialsOnDemand() throws {
@@ -101,10 +123,23 @@ import PeerCacheTestTraits
         let members = [peer, GossipBench.record(7)].map { Member($0, status: .alive) }
         _ = bench.handle(.message(.sync(members), from: peer.id, on: dial))
         let list = TableSummary(
-            from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: .max),
-            entries: [TableSummary.Entry(id: peer.id, incarnation: peer.incarnation, status: .alive)], isComplete: true, cutoff: 0)
+            from: PeerID(high: 0, low: 0),
+            through: PeerID(high: .max, low: .max),
+            entries: [TableSummary.Entry(id: peer.id, incarnation: peer.incarnation, status: .alive)],
+            isComplete: true,
+            cutoff: 0
+        )
         let answer = bench.handle(.message(.summary(list), from: peer.id, on: dial))
-        #expect(!answer.contains { if case .send = $0 { true } else { false } }, "an observer has no records to send")
+        #expect(
+            !answer.contains {
+                if case .send = $0 {
+                    true
+                } else {
+                    false
+                }
+            },
+            "an observer has no records to send"
+        )
         #expect(bench.status(7) == .alive)
         _ = bench.advance(by: .seconds(6), answering: [3])
         _ = bench.handle(.message(.summary(list), from: peer.id, on: dial))
@@ -122,7 +157,15 @@ import PeerCacheTestTraits
         let remote = GossipMessage.digest(TableDigest(low: 1, high: 2, cutoff: cutoff))
         let replies = bench.handle(.message(remote, from: peer.id, on: dial))
         #expect(bench.status(7) == (cutoff > 15 ? nil : .dead))
-        guard case .send(.digest(let local), peer.id, _)? = replies.first(where: { if case .send = $0 { true } else { false } }) else {
+        guard
+            case .send(.digest(let local), peer.id, _)? = replies.first(where: {
+                if case .send = $0 {
+                    true
+                } else {
+                    false
+                }
+            })
+        else {
             Issue.record("\(replies)")
             return
         }

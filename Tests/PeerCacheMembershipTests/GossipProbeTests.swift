@@ -8,27 +8,45 @@ import PeerCacheTestTraits
     private let peer = GossipBench.record(7)
 
     /// Returns a bench with connected members, after the address checks and the initial gossip have finished.
-    private func bench(_ others: [UInt64], _ configuration: GossipConfiguration = GossipConfiguration()) throws
+    private func bench(
+        _ others: [UInt64],
+        _ configuration: GossipConfiguration = GossipConfiguration()
+    ) throws
         -> (GossipBench, [UInt64: ConnectionID])
     {
         let bench = try GossipBench(configuration: configuration)
         var connections: [UInt64: ConnectionID] = [:]
-        for number in others { connections[number] = bench.accept(GossipBench.record(number)) }
-        for id in bench.advance(by: .seconds(1), answering: others).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for number in others {
+            connections[number] = bench.accept(GossipBench.record(number))
+        }
+        for id in bench.advance(by: .seconds(1), answering: others).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         _ = bench.advance(by: .seconds(20), answering: others)
         return (bench, connections)
     }
 
     @Test func probePingsThreeTimesThenRelaysAndDials() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
-        var target: UInt64?, seen: [Duration] = [], relayed: [(Duration, UInt64)] = [], dials: [Duration] = [], start = bench.now
+        var target: UInt64?
+        var seen: [Duration] = []
+        var relayed: [(Duration, UInt64)] = []
+        var dials: [Duration] = []
+        var start = bench.now
         for _ in 0..<400 where target == nil || bench.now - start < .milliseconds(980) {
             let effects = bench.advance(by: .milliseconds(5))
             for number in [3, 7, 8, 9] as [UInt64] where !effects.pings(number).isEmpty {
-                if target == nil { (target, start) = (number, bench.now) }
-                if target == number { seen.append(bench.now - start) }
+                if target == nil {
+                    target = number
+                    start = bench.now
+                }
+                if target == number {
+                    seen.append(bench.now - start)
+                }
             }
-            if target != nil { dials += effects.dialIDs.map { _ in bench.now - start } }
+            if target != nil {
+                dials += effects.dialIDs.map { _ in bench.now - start }
+            }
             relayed += effects.relays.map { (bench.now - start, $0.to == GossipBench.id(target ?? 0) ? 0 : 1) }
         }
         let near = { (times: [Duration], expected: [Int64]) in
@@ -47,12 +65,20 @@ import PeerCacheTestTraits
     /// With only two other members, the suspicion timeout is the minimum of three periods. The final challenges take another 400 ms.
     @Test func unresponsiveMemberIsSuspectedChallengedAndDeclaredDead() throws {
         let (bench, _) = try bench([3, 7])
-        var suspectedAt: Instant?, deadAt: Instant?, challenges = 0
+        var suspectedAt: Instant?
+        var deadAt: Instant?
+        var challenges = 0
         for _ in 0..<1_200 where deadAt == nil {
             let effects = bench.advance(by: .milliseconds(10), answering: [3])
-            for id in effects.dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
-            if effects.events.contains(.suspected(peer.id)) { suspectedAt = bench.now }
-            if effects.events.contains(.dead(peer.id, cause: .silent)) { deadAt = bench.now }
+            for id in effects.dialIDs {
+                _ = bench.handle(.connection(id, .timedOut))
+            }
+            if effects.events.contains(.suspected(peer.id)) {
+                suspectedAt = bench.now
+            }
+            if effects.events.contains(.dead(peer.id, cause: .silent)) {
+                deadAt = bench.now
+            }
             challenges += effects.pings(7).count { $0.claims.contains { $0.id == peer.id && $0.status == .suspect } }
         }
         let took = try #require(deadAt) - (try #require(suspectedAt))
@@ -62,20 +88,27 @@ import PeerCacheTestTraits
 
     @Test func suspectThatAnswersFinalChallengeSurvives() throws {
         let (bench, connections) = try bench([3, 7])
-        var events: [MembershipEvent] = [], answered = 0
+        var events: [MembershipEvent] = []
+        var answered = 0
         for _ in 0..<1_000 {
             let effects = bench.advance(by: .milliseconds(10), answering: [3])
             events += effects.events
-            for id in effects.dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+            for id in effects.dialIDs {
+                _ = bench.handle(.connection(id, .timedOut))
+            }
             // Ignore the eight periodic challenges. Answer the ninth challenge, which is the first one after the suspicion has timed out.
             for challenge in effects.pings(7) where challenge.claims.contains(where: { $0.status == .suspect }) {
                 answered += 1
-                if answered < 9 { continue }
+                if answered < 9 {
+                    continue
+                }
                 let refuted = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
                 let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [refuted])
                 events += bench.handle(.message(ack, from: peer.id, on: try #require(connections[7]))).events
             }
-            if answered >= 9 { break }
+            if answered >= 9 {
+                break
+            }
         }
         events += bench.advance(by: .milliseconds(900), answering: [3, 7]).events
         #expect(events == [.suspected(peer.id), .refuted(peer.id)])
@@ -93,12 +126,18 @@ import PeerCacheTestTraits
             }
             for _ in 0..<4_000 {
                 let effects = bench.advance(by: .milliseconds(10), answering: others.filter { $0 != 7 })
-                for id in effects.dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
-                if effects.events.contains(.dead(peer.id, cause: .silent)) { return bench.now - start }
+                for id in effects.dialIDs {
+                    _ = bench.handle(.connection(id, .timedOut))
+                }
+                if effects.events.contains(.dead(peer.id, cause: .silent)) {
+                    return bench.now - start
+                }
             }
             return .seconds(100)
         }
-        let alone = try time(confirmedBy: [8]), twice = try time(confirmedBy: [8, 9]), full = try time(confirmedBy: [8, 9, 10, 11])
+        let alone = try time(confirmedBy: [8])
+        let twice = try time(confirmedBy: [8, 9])
+        let full = try time(confirmedBy: [8, 9, 10, 11])
         let repeated = try time(confirmedBy: [8, 8, 8])
         #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
         // The machine adds a confirmation of its own when its probe fails. The time with two accusers may therefore be as short as the time
@@ -116,10 +155,26 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(ack, from: peer.id, on: try #require(connections[7]))).acks(3).map(\.sequence) == [77])
         _ = bench.handle(.message(.relay(sequence: 78, target: peer.id, updates: []), from: GossipBench.id(3), on: requester))
         let later = bench.advance(by: .milliseconds(501))
-        #expect(later.sent(to: 3).contains { if case .nack(78, _) = $0 { true } else { false } })
+        #expect(
+            later.sent(to: 3).contains {
+                if case .nack(78, _) = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
         let unknown = GossipMessage.relay(sequence: 79, target: GossipBench.id(99), updates: [])
         let refused = bench.handle(.message(unknown, from: GossipBench.id(3), on: requester))
-        #expect(refused.sent(to: 3).contains { if case .nack(79, _) = $0 { true } else { false } })
+        #expect(
+            refused.sent(to: 3).contains {
+                if case .nack(79, _) = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
     }
 
     /// After many restarts, most table entries are departed members. The machine must still find current members that can relay its probes.
@@ -131,7 +186,8 @@ import PeerCacheTestTraits
         let update = GossipMessage.updates(placement: 0, dead)
         _ = bench.handle(.message(update, from: GossipBench.id(3), on: try #require(connections[3])))
         #expect(bench.machine.snapshot().members.count == 303)
-        var failed = 0, relayed = 0
+        var failed = 0
+        var relayed = 0
         for _ in 0..<300 {
             let effects = bench.advance(by: .milliseconds(10), answering: [3])
             relayed += effects.relays.count
@@ -144,7 +200,8 @@ import PeerCacheTestTraits
     /// responds.
     @Test func missingNacksDegradeLocalHealth() throws {
         let (bench, _) = try bench([3, 7, 8, 9])
-        var starts: [Instant] = [], last: PeerID?
+        var starts: [Instant] = []
+        var last: PeerID?
         for _ in 0..<1_500 {
             for effect in bench.advance(by: .milliseconds(10)) {
                 guard case .send(.ping(_, _, let claims), let to, _) = effect, claims.allSatisfy({ $0.status == .alive }), to != last else {
@@ -168,7 +225,9 @@ import PeerCacheTestTraits
             }
             for _ in 0..<10 {
                 let effects = bench.advance(by: .milliseconds(10))
-                for number: UInt64 in [3, 7, 8] { probed[GossipBench.id(number), default: 0] += effects.pings(number).count }
+                for number: UInt64 in [3, 7, 8] {
+                    probed[GossipBench.id(number), default: 0] += effects.pings(number).count
+                }
                 _ = bench.answer(effects, of: [3, 7, 8])
             }
         }

@@ -16,11 +16,15 @@ import PeerCacheTestTraits
         let seeds = (20..<30).map(GossipNetwork.address)
         var tried = bench.handle(.discovered(seeds + seeds, failed: false)).dialled
         #expect(tried.count == 3)
-        for id: ConnectionID in 1...10 { tried += bench.handle(.connection(id, .refused)).dialled }
+        for id: ConnectionID in 1...10 {
+            tried += bench.handle(.connection(id, .refused)).dialled
+        }
         #expect(Set(tried) == Set(seeds), "every seed is dialled before any is retried")
         let other = try GossipBench(6)
         #expect(
-            other.handle(.discovered(seeds, failed: false)).dialled != Array(tried.prefix(3)), "another peer dials in a different order")
+            other.handle(.discovered(seeds, failed: false)).dialled != Array(tried.prefix(3)),
+            "another peer dials in a different order"
+        )
     }
 
     @Test func discoveryIsPolledFasterWhilePeersAreMissing() throws {
@@ -112,7 +116,13 @@ import PeerCacheTestTraits
         let connection = bench.accept(peer)
         let same = bench.machine.snapshot().digest
         let digests = { (effects: [GossipMachine.Effect]) in
-            effects.count { if case .send(.digest, to: self.peer.id, _) = $0 { true } else { false } }
+            effects.count {
+                if case .send(.digest, to: self.peer.id, _) = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
         }
         let ping = { (placement: UInt64) in
             bench.handle(.message(.ping(sequence: 1, placement: placement, updates: []), from: self.peer.id, on: connection))
@@ -131,15 +141,19 @@ import PeerCacheTestTraits
 
     /// One of two machines starts a full sync. Afterwards, both machines must have the same table.
     @Test func fullSyncMakesTablesEqual() throws {
-        let one = try GossipBench(5), other = try GossipBench(7)
-        let first = one.accept(peer), second = other.accept(GossipBench.record(5))
+        let one = try GossipBench(5)
+        let other = try GossipBench(7)
+        let first = one.accept(peer)
+        let second = other.accept(GossipBench.record(5))
         let known = (20..<320).map { (number: UInt64) in
             Member(GossipBench.record(number, incarnation: UInt32(1 + number % 3)), status: number % 5 == 0 ? .left : .alive, since: 0)
         }
         let sync = { (bench: GossipBench, from: UInt64, on: ConnectionID, members: [Member]) in
             let dated = members.map { member in
                 var member = member
-                if member.status == .left { member.since = bench.now.hlc }
+                if member.status == .left {
+                    member.since = bench.now.hlc
+                }
                 return member
             }
             _ = bench.handle(.message(.sync(dated), from: GossipBench.id(from), on: on))
@@ -149,10 +163,13 @@ import PeerCacheTestTraits
         #expect(one.machine.snapshot().digest != other.machine.snapshot().digest)
         _ = one.advance(by: .seconds(1))
         _ = other.advance(by: .seconds(1))
-        var toOther = one.handle(.command(.sync(with: peer.id))), toOne: [GossipMachine.Effect] = [], rounds = 0
+        var toOther = one.handle(.command(.sync(with: peer.id)))
+        var toOne: [GossipMachine.Effect] = []
+        var rounds = 0
         while !toOther.isEmpty || !toOne.isEmpty, rounds < 50 {
             rounds += 1
-            let messages = toOther.sent(to: 7), answers = toOne.sent(to: 5)
+            let messages = toOther.sent(to: 7)
+            let answers = toOne.sent(to: 5)
             toOne = messages.flatMap { other.handle(.message($0, from: GossipBench.id(5), on: second)) }
             toOther = answers.flatMap { one.handle(.message($0, from: GossipBench.id(7), on: first)) }
         }
@@ -171,7 +188,9 @@ import PeerCacheTestTraits
         _ = bench.handle(.message(.sync(members), from: peer.id, on: connection))
         let ids = members.map(\.record.id)
         let answer = bench.handle(.message(.fetch(ids + ids), from: peer.id, on: connection)).sent(to: 7)
-        guard case .sync(let page)? = answer.last else { return #expect(Bool(false)) }
+        guard case .sync(let page)? = answer.last else {
+            return #expect(Bool(false))
+        }
         #expect(page.count > 32 && page.count < 64 && page.map(\.record.id) == Array(ids[..<page.count]))
     }
 
@@ -210,7 +229,8 @@ import PeerCacheTestTraits
     // MARK: Addresses
 
     @Test func advertiseSendsTheNewAddressToOtherMembers() throws {
-        let bench = try GossipBench(), address = PeerAddress(host: "fd00::5", port: 7600)
+        let bench = try GossipBench()
+        let address = PeerAddress(host: "fd00::5", port: 7600)
         _ = bench.accept(peer)
         _ = bench.advance(by: .milliseconds(20))
         let records = bench.handle(.command(.advertise(address))).claims(7).compactMap(\.record)
@@ -234,7 +254,9 @@ import PeerCacheTestTraits
     @Test func advertisingAnotherMembersAddressOnlyTriggersDial() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
-        for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in bench.advance(by: .milliseconds(10)).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         var claimant = GossipBench.record(8)
         claimant.address = peer.address
         let effects = bench.handle(.connection(GossipMachine.inbound(9), .established(claimant)))
@@ -254,7 +276,9 @@ import PeerCacheTestTraits
     @Test func twoLiveMembersAtOneAddressBothStay() throws {
         let bench = try GossipBench()
         let old = bench.accept(peer)
-        for id in bench.advance(by: .milliseconds(10)).dialIDs { _ = bench.handle(.connection(id, .timedOut)) }
+        for id in bench.advance(by: .milliseconds(10)).dialIDs {
+            _ = bench.handle(.connection(id, .timedOut))
+        }
         var other = GossipBench.record(8)
         other.address = peer.address
         let dial = try #require(bench.handle(.connection(GossipMachine.inbound(9), .established(other))).dialIDs.first)
@@ -318,7 +342,8 @@ import PeerCacheTestTraits
         me.hlc = 5
         let bench = try GossipBench(me: me)
         var duplicate = me
-        (duplicate.address, duplicate.hlc) = (GossipNetwork.address(9), hlc)
+        duplicate.address = GossipNetwork.address(9)
+        duplicate.hlc = hlc
         var id = GossipMachine.inbound(1)
         if !isInbound {
             id = try #require(bench.handle(.discovered([duplicate.address], failed: false)).dialIDs.first)
@@ -342,7 +367,9 @@ import PeerCacheTestTraits
                 let effects = keepAlive(bench, connection, of: 3, seconds: 1)
                 #expect(effects.events.isEmpty)
                 for (id, address) in zip(effects.dialIDs, effects.dialled) {
-                    if address == peer.address { count += 1 }
+                    if address == peer.address {
+                        count += 1
+                    }
                     _ = bench.handle(.connection(id, .timedOut))
                 }
             }
@@ -364,7 +391,9 @@ import PeerCacheTestTraits
         let connection = bench.accept(GossipBench.record(3))
         learn(Member(peer, status: .dead, cause: .silent, since: bench.now.hlc), bench, connection)
         var dial = try #require(bench.nextDial())
-        while dial.address != peer.address { dial = try #require(bench.nextDial()) }
+        while dial.address != peer.address {
+            dial = try #require(bench.nextDial())
+        }
         let contact = bench.handle(.connection(dial.id, .established(peer)))
         #expect(contact.claims(7).contains { $0.id == peer.id && $0.status == .dead } && bench.status(7) == .dead)
         let back = GossipBench.record(7, incarnation: 2)

@@ -13,7 +13,10 @@ import PeerCacheTestTraits
         let name: String
         let next: Chain?
 
-        init(name: String, next: Chain?) { (self.name, self.next) = (name, next) }
+        init(name: String, next: Chain?) {
+            self.name = name
+            self.next = next
+        }
 
         static func make(levels: Int) -> Chain {
             (1..<levels).reduce(Chain(name: "last", next: nil)) { next, _ in Chain(name: "\"}]\\", next: next) }

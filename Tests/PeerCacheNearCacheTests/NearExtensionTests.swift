@@ -14,7 +14,9 @@ import Testing
 
     @Test func expiredEntryIsKeptAndCanBeExtendedUntilItsDeadline() {
         // There are enough entries to make the tables grow.
-        for key in 0..<900 { near.insert("\(key)", key, expires: 10, deadline: 100 + UInt64(key)) }
+        for key in 0..<900 {
+            near.insert("\(key)", key, expires: 10, deadline: 100 + UInt64(key))
+        }
         #expect(near.store.sweep(nowMilliseconds: 50, entriesMax: 1000) == 0 && near.get("7", now: 50) == nil)
         #expect(!extend("7", now: 50, to: 50) && near.get("7", now: 50) == nil)
         #expect(extend("7", now: 50, to: 60) && near.get("7", now: 59) == 7 && near.get("7", now: 60) == nil)

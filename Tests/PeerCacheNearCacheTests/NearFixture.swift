@@ -18,7 +18,9 @@ final class Tracked: Sendable {
         count?.liveCount.add(1, ordering: .relaxed)
     }
 
-    deinit { count?.liveCount.subtract(1, ordering: .relaxed) }
+    deinit {
+        count?.liveCount.subtract(1, ordering: .relaxed)
+    }
 }
 
 /// Wraps a `NearStore` for tests, with strings as keys and plain numbers as stamps and times.
@@ -30,18 +32,38 @@ struct NearFixture {
         store = NearStore(limits: .init(entriesMax: entries, costMax: cost), shards: shards)
     }
 
-    static func hash(_ key: String) -> UInt64 { publicHash(key, seed: 7) }
+    static func hash(_ key: String) -> UInt64 {
+        publicHash(key, seed: 7)
+    }
 
     @discardableResult
     func insert(
-        _ key: String, _ value: Int = 0, stamp: UInt64 = 1, bytes: Int = 10, expires: UInt64 = .max, deadline: UInt64? = nil,
-        now: UInt64 = 0, count: Tracked.Count? = nil, hash: UInt64? = nil, token: NearStore.Token? = nil, isWrite: Bool = false
+        _ key: String,
+        _ value: Int = 0,
+        stamp: UInt64 = 1,
+        bytes: Int = 10,
+        expires: UInt64 = .max,
+        deadline: UInt64? = nil,
+        now: UInt64 = 0,
+        count: Tracked.Count? = nil,
+        hash: UInt64? = nil,
+        token: NearStore.Token? = nil,
+        isWrite: Bool = false
     ) -> NearStore.Insertion {
         Array(key.utf8).withUnsafeBytes {
             store.insert(
-                Tracked(value, count), hash: hash ?? Self.hash(key), cache: cache, key: $0, encodedBytes: bytes,
-                stamp: Stamp(clock: stamp, origin: 1), expires: expires, deadline: deadline, nowMilliseconds: now, token: token,
-                isWrite: isWrite)
+                Tracked(value, count),
+                hash: hash ?? Self.hash(key),
+                cache: cache,
+                key: $0,
+                encodedBytes: bytes,
+                stamp: Stamp(clock: stamp, origin: 1),
+                expires: expires,
+                deadline: deadline,
+                nowMilliseconds: now,
+                token: token,
+                isWrite: isWrite
+            )
         }
     }
 

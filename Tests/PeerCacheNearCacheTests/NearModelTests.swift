@@ -8,7 +8,9 @@ import PeerCacheTestTraits
 /// but it must never return a wrong value.
 @Suite(.parallel) struct NearModelTests {
     struct Entry {
-        var value: Int, stamp: UInt64, expires: UInt64
+        var value: Int
+        var stamp: UInt64
+        var expires: UInt64
     }
 
     /// The reference model. Like the store, the model groups keys by the top 12 bits of their hash, and keeps one watermark per group.
@@ -24,14 +26,18 @@ import PeerCacheTestTraits
 
         mutating func insert(_ key: String, _ value: Int, stamp: UInt64, expires: UInt64, now: UInt64) -> NearStore.Insertion {
             guard stamp >= watermarks[NearFixture.hash(key) >> 52, default: 0], stamp > clearWatermark else { return .superseded }
-            if let entry = entries[key], entry.stamp > stamp { return .superseded }
+            if let entry = entries[key], entry.stamp > stamp {
+                return .superseded
+            }
             entries[key] = expires > now ? Entry(value: value, stamp: stamp, expires: expires) : nil
             return expires > now ? .stored : .notStored
         }
 
         mutating func invalidate(_ key: String, upTo stamp: UInt64) {
             watermarks[NearFixture.hash(key) >> 52, default: 0] = max(stamp, watermarks[NearFixture.hash(key) >> 52, default: 0])
-            if let entry = entries[key], entry.stamp < stamp { self.entries[key] = nil }
+            if let entry = entries[key], entry.stamp < stamp {
+                self.entries[key] = nil
+            }
         }
     }
 
@@ -47,39 +53,47 @@ import PeerCacheTestTraits
 
     private func run(seed: UInt64, entriesMax: Int, costMax: Int, isUnbounded: Bool) {
         let near = NearFixture(entries: entriesMax, cost: costMax, shards: 1 << (seed % 5))
-        var random = SeededRandom(seed: seed), model = Model(), now: UInt64 = 0
+        var random = SeededRandom(seed: seed)
+        var model = Model()
+        var now: UInt64 = 0
         let count = Tracked.Count()
         for step in 0..<3000 {
             now += UInt64.random(in: 0...3, using: &random)
             // Use both short keys, which are stored inline, and long keys, which are allocated separately.
-            let number = Int.random(in: 0..<200, using: &random),
-                key = number % 2 == 0 ? "k\(number)" : "a key of more than 16 bytes \(number)"
+            let number = Int.random(in: 0..<200, using: &random)
+            let key = number % 2 == 0 ? "k\(number)" : "a key of more than 16 bytes \(number)"
             let stamp = now + UInt64.random(in: 0...20, using: &random)
             switch Int.random(in: 0..<100, using: &random) {
             case 0..<45:
-                let found = near.get(key, now: now), expected = model.current(key, now: now)
+                let found = near.get(key, now: now)
+                let expected = model.current(key, now: now)
                 #expect(found == expected || (!isUnbounded && found == nil), "seed \(seed) step \(step)")
             case 45..<85:
-                let expires = now + UInt64.random(in: 0...400, using: &random), bytes = Int.random(in: 0...900, using: &random)
+                let expires = now + UInt64.random(in: 0...400, using: &random)
+                let bytes = Int.random(in: 0...900, using: &random)
                 let expected = model.insert(key, step, stamp: stamp, expires: expires, now: now)
                 let result = near.insert(key, step, stamp: stamp, bytes: bytes, expires: expires, now: now, count: count)
                 // A bounded store may have evicted a newer entry that the model still has. The store then accepts an older entry that the
                 // model rejects.
-                if isUnbounded { #expect(result == expected, "seed \(seed) step \(step)") }
+                if isUnbounded {
+                    #expect(result == expected, "seed \(seed) step \(step)")
+                }
                 if !isUnbounded, result == .stored, expected == .superseded {
                     model.entries[key] = Entry(value: step, stamp: stamp, expires: expires)
                 }
             case 85..<93:
                 near.invalidate(key, upTo: stamp)
                 model.invalidate(key, upTo: stamp)
-            case 93..<97: near.store.sweep(nowMilliseconds: now, entriesMax: 50)
+            case 93..<97:
+                near.store.sweep(nowMilliseconds: now, entriesMax: 50)
             case 97:
                 near.store.raiseClearWatermark(1, to: Stamp(clock: now / 2, origin: 1))
                 model.clearWatermark = max(model.clearWatermark, now / 2)
             case 99 where step % 5 == 0:
                 near.store.removeAll()
                 model.entries = [:]
-            default: break
+            default:
+                break
             }
             let usage = near.store.usage
             #expect(usage.entries <= entriesMax && usage.cost <= costMax && usage.entries == count.value, "seed \(seed) step \(step)")

@@ -40,8 +40,10 @@ import PeerCacheTestTraits
     /// A record packs an inline key into several words. A lookup must compare every byte in all of these words.
     @Test func keysThatDifferInOneByteAreDistinct() {
         for length in 1...24 {
-            let near = NearFixture(), bytes = (0..<length).map { UInt8(97 + $0) }
-            let key = String(decoding: bytes, as: UTF8.self), hash = NearFixture.hash(key)
+            let near = NearFixture()
+            let bytes = (0..<length).map { UInt8(97 + $0) }
+            let key = String(decoding: bytes, as: UTF8.self)
+            let hash = NearFixture.hash(key)
             #expect(near.insert(key, 1, hash: hash) == .stored && near.get(key, hash: hash) == 1)
             for position in 0..<length {
                 var other = bytes
@@ -96,13 +98,17 @@ import PeerCacheTestTraits
 
     @Test func clearingCacheTurnsOlderEntriesIntoMissesImmediately() {
         var near = NearFixture()
-        for key in 1...100 { near.insert("\(key)", key, stamp: UInt64(key)) }
+        for key in 1...100 {
+            near.insert("\(key)", key, stamp: UInt64(key))
+        }
         near.cache = 300
         near.insert("other cache", 7)
         near.store.raiseClearWatermark(1, to: Stamp(clock: 50, origin: 1))
         #expect(near.get("other cache") == 7)
         near.cache = 1
-        for key in 1...100 { #expect(near.get("\(key)") == (key > 50 ? key : nil)) }
+        for key in 1...100 {
+            #expect(near.get("\(key)") == (key > 50 ? key : nil))
+        }
         #expect(near.insert("new", stamp: 50) == .superseded && near.insert("new", stamp: 51) == .stored)
         near.store.raiseClearWatermark(1, to: Stamp(clock: 10, origin: 1))
         #expect(near.insert("newer", stamp: 50) == .superseded)
@@ -115,25 +121,34 @@ import PeerCacheTestTraits
 
     @Test func entriesOfPossiblyStaleSlotMissImmediatelyAndAreSweptLater() {
         let near = NearFixture()
-        for key in 0..<400 { near.insert("\(key)", key) }
+        for key in 0..<400 {
+            near.insert("\(key)", key)
+        }
         func isSuspect(_ key: Int) -> Bool {
             let slot = Slot(hash: NearFixture.hash("\(key)"))
             return slot.index % 2 == 0 || slot == Slot(hash: NearFixture.hash("in flight"))
         }
-        let inFlight = near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache),
-            slot = Slot(hash: NearFixture.hash("in flight"))
+        let inFlight = near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)
+        let slot = Slot(hash: NearFixture.hash("in flight"))
         near.store.markPossiblyStale((0..<Slot.count).compactMap(Slot.init(index:)).filter { $0.index % 2 == 0 || $0 == slot })
-        for key in 0..<400 { #expect((near.get("\(key)") == nil) == isSuspect(key)) }
+        for key in 0..<400 {
+            #expect((near.get("\(key)") == nil) == isSuspect(key))
+        }
         // A response is rejected if its request was sent before the slot was marked as possibly stale. Responses to later requests are
         // stored.
         #expect(near.insert("in flight", token: inFlight) == .superseded)
         #expect(
             near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored
-                && near.get("in flight") == 5)
+                && near.get("in flight") == 5
+        )
         let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
         #expect(dropped == (0..<400).count(where: isSuspect))
-        for key in 0..<400 { near.insert("\(key)", key + 1) }
-        for key in 0..<400 { #expect(near.get("\(key)") == key + 1) }
+        for key in 0..<400 {
+            near.insert("\(key)", key + 1)
+        }
+        for key in 0..<400 {
+            #expect(near.get("\(key)") == key + 1)
+        }
     }
 
     @Test func markingCacheAsPossiblyStaleDoesNotAffectOtherCaches() {
@@ -165,11 +180,17 @@ import PeerCacheTestTraits
 
     @Test func sweepResumesWhereLastSweepStopped() {
         let near = NearFixture(entries: 10_000, cost: 1 << 30)
-        for key in 0..<4000 { near.insert("\(key)", expires: key % 2 == 0 ? 50 : 100) }
+        for key in 0..<4000 {
+            near.insert("\(key)", expires: key % 2 == 0 ? 50 : 100)
+        }
         var dropped = 0
-        for _ in 0..<100 { dropped += near.store.sweep(nowMilliseconds: 60, entriesMax: 100) }
+        for _ in 0..<100 {
+            dropped += near.store.sweep(nowMilliseconds: 60, entriesMax: 100)
+        }
         #expect(dropped == 2000 && near.store.usage.entries == 2000)
-        for key in 0..<4000 { #expect((near.get("\(key)", now: 60) != nil) == (key % 2 == 1)) }
+        for key in 0..<4000 {
+            #expect((near.get("\(key)", now: 60) != nil) == (key % 2 == 1))
+        }
         let none = near.store.sweep(nowMilliseconds: 60, entriesMax: 0)
         #expect(none == 0 && near.store.sweep(nowMilliseconds: 100, entriesMax: .max) == 2000)
     }
@@ -179,7 +200,9 @@ import PeerCacheTestTraits
         let near = NearFixture(entries: 400, cost: 1 << 30, shards: shards)
         for key in 0..<2000 {
             near.insert("\(key)", key)
-            for hot in 0..<20 { _ = near.get("\(hot)") }
+            for hot in 0..<20 {
+                _ = near.get("\(hot)")
+            }
         }
         let retained = (0..<20).filter { (key: Int) in near.get("\(key)") != nil }.count
         #expect(retained == 20 && near.store.usage.entries == 400)
@@ -190,24 +213,38 @@ import PeerCacheTestTraits
     @Test(arguments: [1, 16]) func scanOfColdKeysDoesNotFlushStore(shards: Int) {
         let near = NearFixture(entries: 800, cost: 1 << 30, shards: shards)
         for round in 0..<4 {
-            for key in 0..<400 where near.get("hot \(key)") == nil { near.insert("hot \(key)", key) }
-            for key in 0..<600 where near.get("warm \(round) \(key)") == nil { near.insert("warm \(round) \(key)", key) }
+            for key in 0..<400 where near.get("hot \(key)") == nil {
+                near.insert("hot \(key)", key)
+            }
+            for key in 0..<600 where near.get("warm \(round) \(key)") == nil {
+                near.insert("warm \(round) \(key)", key)
+            }
         }
-        for key in 0..<4000 { near.insert("cold \(key)", key) }
+        for key in 0..<4000 {
+            near.insert("cold \(key)", key)
+        }
         let retained = (0..<400).filter { (key: Int) in near.get("hot \(key)") != nil }.count
         #expect(retained >= 300, "\(retained) of 400")
         // A new key is admitted after it has been used often enough.
-        for _ in 0..<8 { for key in 0..<50 where near.get("new \(key)") == nil { near.insert("new \(key)", key) } }
+        for _ in 0..<8 {
+            for key in 0..<50 where near.get("new \(key)") == nil {
+                near.insert("new \(key)", key)
+            }
+        }
         let admitted = (0..<50).filter { (key: Int) in near.get("new \(key)") != nil }.count
         #expect(admitted >= 45, "\(admitted) of 50")
         // Writes by this process bypass the admission filter.
-        for key in 0..<50 { #expect(near.insert("written \(key)", key, isWrite: true) == .stored) }
+        for key in 0..<50 {
+            #expect(near.insert("written \(key)", key, isWrite: true) == .stored)
+        }
     }
 
     @Test func tinyStoresRespectTheirLimits() {
         #expect(NearFixture(entries: 0, cost: 0).insert("k") == .notStored)
         let near = NearFixture(entries: 2, cost: 4096)
-        for key in 0..<50 { #expect(near.insert("\(key)") == .stored) }
+        for key in 0..<50 {
+            #expect(near.insert("\(key)") == .stored)
+        }
         #expect(near.store.usage.entries == 2)
     }
 
@@ -215,7 +252,9 @@ import PeerCacheTestTraits
     @Test func collidingKeysDisplaceBoundedNumberOfOtherKeys() {
         let count = Tracked.Count()
         let near = NearFixture(entries: 100_000, cost: 1 << 30, shards: 1)
-        for key in 0..<500 { near.insert("ordinary \(key)", key) }
+        for key in 0..<500 {
+            near.insert("ordinary \(key)", key)
+        }
         for key in 0..<10_000 {
             #expect(near.insert("hostile \(key)", key, count: count, hash: 0x5555_5555_0000_0003) == .stored)
             #expect(near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key)
@@ -223,10 +262,14 @@ import PeerCacheTestTraits
         let retained = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
         #expect(retained >= 500 - 64 && count.value <= 64 && near.store.usage.entries == retained + count.value)
         // The colliding keys form a long probe sequence. Add more entries, so that the index has to grow while it contains that sequence.
-        for key in 500..<3000 { near.insert("ordinary \(key)", key) }
+        for key in 500..<3000 {
+            near.insert("ordinary \(key)", key)
+        }
         let cached = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
         #expect(cached == count.value && cached > 0)
-        for key in 0..<10_000 { near.invalidate("hostile \(key)", upTo: 2, hash: 0x5555_5555_0000_0003) }
+        for key in 0..<10_000 {
+            near.invalidate("hostile \(key)", upTo: 2, hash: 0x5555_5555_0000_0003)
+        }
         #expect(count.value == 0)
     }
 
@@ -234,7 +277,9 @@ import PeerCacheTestTraits
         let count = Tracked.Count()
         do {
             let near = NearFixture()
-            for key in 0..<500 { near.insert("a long key that has its own memory \(key)", count: count) }
+            for key in 0..<500 {
+                near.insert("a long key that has its own memory \(key)", count: count)
+            }
             #expect(count.value == 500)
         }
         #expect(count.value == 0)

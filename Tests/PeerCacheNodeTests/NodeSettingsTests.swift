@@ -20,13 +20,17 @@ import PeerCacheTestTraits
     }
 
     private func expectProblem(
-        _ options: [String: String], _ parts: String..., sourceLocation: SourceLocation = #_sourceLocation
+        _ options: [String: String],
+        _ parts: String...,
+        sourceLocation: SourceLocation = #_sourceLocation
     ) {
         do {
             _ = try configuration(options)
             Issue.record("expected an error for \(options)", sourceLocation: sourceLocation)
         } catch {
-            for part in parts { #expect("\(error)".contains(part), "\(error)", sourceLocation: sourceLocation) }
+            for part in parts {
+                #expect("\(error)".contains(part), "\(error)", sourceLocation: sourceLocation)
+            }
         }
     }
 
@@ -49,7 +53,9 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [("128MB", 128 << 20), ("64 mib", 64 << 20), ("3g", 3 << 30), ("5000000B", 5_000_000)])
-    func memoryAcceptsUnits(text: String, bytes: Int) throws { #expect(try configuration(["memory": text]).memory == .bytes(bytes)) }
+    func memoryAcceptsUnits(text: String, bytes: Int) throws {
+        #expect(try configuration(["memory": text]).memory == .bytes(bytes))
+    }
 
     @Test func trailingNewlinesAreStrippedFromSecretFile() throws {
         let secret = "0123456789abcdef0123456789abcdef"
@@ -107,13 +113,15 @@ import PeerCacheTestTraits
             #expect(found.bind == .init(host: "0.0.0.0", port: 1) && found.advertise == .init(host: "a", port: 2) && found.cluster == "c")
             #expect("\(found.discovery)".contains("p:3") && "\(found.security as Any)".contains("mutualTLS") && found.hashKey?.count == 16)
             #expect(
-                found.memory == .megabytes(100) && found.limits.valueBytesMax == 2 << 20 && found.minimumPeers == 8 && found.tier != nil)
+                found.memory == .megabytes(100) && found.limits.valueBytesMax == 2 << 20 && found.minimumPeers == 8 && found.tier != nil
+            )
             #expect(found.identity.zone == "z" && found.identity.region == "eu" && found.identity.name == "me")
             #expect(Set(found.otherRegions.keys) == ["us", "ap"])
             #expect(found.admin == .init(port: 7, host: "0.0.0.0", token: "0123456789abcdef"))
             #expect(
                 "\(try NodeCommand.parse(["--role", "proxy", "--dns", "d:9"]).settings(environment: [:], logger: Logger(label: "node")).peerConfiguration.discovery)"
-                    .contains("d"))
+                    .contains("d")
+            )
         }
         let arguments = ["--redis", "127.0.0.1:0", "--databases", "a", "--copies", "3", "--ttl", "1h", "--log-level", "debug"]
         let settings = try NodeCommand.parse(arguments).settings(environment: [:], logger: Logger(label: "node"))
@@ -149,7 +157,9 @@ import PeerCacheTestTraits
             do {
                 _ = try settings(options).redisPort(peer)
                 Issue.record("expected an error for \(options)")
-            } catch { #expect("\(error)".contains(advice), "\(error)") }
+            } catch {
+                #expect("\(error)".contains(advice), "\(error)")
+            }
         }
         #expect(throws: PeerCacheError.self) { try settings(["logLevel": "loud"]).logLevel }
     }

@@ -18,7 +18,10 @@ import PeerCacheTestTraits
     private let recorder = Recorder()
 
     private struct Recorder: LogHandler {
-        final class Lines: Sendable { let all = Lock<[String]>([]) }
+        final class Lines: Sendable {
+            let all = Lock<[String]>([])
+        }
+
         let lines = Lines()
         var metadata: Logger.Metadata = [:]
         var logLevel = Logger.Level.warning
@@ -28,12 +31,18 @@ import PeerCacheTestTraits
             set { metadata[key] = newValue }
         }
 
-        func log(event: LogEvent) { lines.all.withLock { $0.append(event.message.description) } }
+        func log(event: LogEvent) {
+            lines.all.withLock { $0.append(event.message.description) }
+        }
     }
 
-    init() throws { try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true) }
+    init() throws {
+        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+    }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit {
+        try? FileManager.default.removeItem(at: folder)
+    }
 
     private func file(_ bytes: some Sequence<UInt8>) throws -> String {
         let file = folder.appending(path: UUID().uuidString)
@@ -62,7 +71,8 @@ import PeerCacheTestTraits
             ("PEERCACHE_PASSWORD", "PEERCACHE_REDIS_PASSWORD"),
             ("peercache_peers", "PEERCACHE_PEERS"), ("PEER_CACHE_DNS", "PEERCACHE_DNS"), ("\u{FEFF}PEERCACHE_BIND", "PEERCACHE_BIND"),
             ("PEERCACHE_PORT", nil), ("PEERCACHE_SEED_HOSTS", nil), ("PEERCACHE_REDIS_PORT", nil),
-        ] as [(String, String?)])
+        ] as [(String, String?)]
+    )
     func unknownVariableIsLoggedWithoutItsValue(variable: String, suggestion: String?) throws {
         _ = try settings([variable: "hunter2"]).peerConfiguration
         let warning = try #require(warnings.first)
@@ -207,7 +217,9 @@ import PeerCacheTestTraits
 
     @Test func loggedAdviceNamesOptions() {
         let logger = Logger(label: "node") { [recorder] _ in OptionNamingLogHandler(base: recorder) }
-        for reason in [ForeignReason.cluster, .secret, .encryption, .http, .region, .settings] { logger.warning("\(reason.advice)") }
+        for reason in [ForeignReason.cluster, .secret, .encryption, .http, .region, .settings] {
+            logger.warning("\(reason.advice)")
+        }
         #expect(warnings.count == 6 && warnings.allSatisfy { $0.contains("--") && !$0.contains("`") }, "\(warnings)")
     }
 }

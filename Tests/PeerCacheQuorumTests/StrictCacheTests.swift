@@ -15,6 +15,7 @@ import PeerCacheTestTraits
     private final class Source: Sendable {
         let rows = Lock<[Int: String]>([:])
         let loads = Lock(0)
+
         func load(_ key: Int) -> String? {
             loads.withLock { $0 += 1 }
             return rows.withLock { $0[key] }
@@ -24,7 +25,9 @@ import PeerCacheTestTraits
     private let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
 
     private func cache(_ peer: CachePeer, _ source: Source? = nil) -> Cache<Int, String> {
-        guard let source else { return peer.cache("strict", key: Int.self, value: String.self, options: options) }
+        guard let source else {
+            return peer.cache("strict", key: Int.self, value: String.self, options: options)
+        }
         return peer.cache("strict", key: Int.self, value: String.self, options: options) { source.load($0) }
     }
 
@@ -33,7 +36,9 @@ import PeerCacheTestTraits
     }
 
     private func withStrictCluster(
-        of count: Int, _ source: Source? = nil, _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
+        of count: Int,
+        _ source: Source? = nil,
+        _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
     ) async throws {
         try await withCluster(of: count, configure: { $0.minimumPeers = count / 2 + 1 }) { peers in
             let caches = peers.map { cache($0, source) }
@@ -47,18 +52,26 @@ import PeerCacheTestTraits
             for key in 0..<200 {
                 let writer = caches[key % caches.count]
                 try await writer.set(key, "one \(key)")
-                for cache in caches { #expect(try await cache.get(key) == "one \(key)") }
+                for cache in caches {
+                    #expect(try await cache.get(key) == "one \(key)")
+                }
                 try await caches[(key + 1) % caches.count].set(key, "two \(key)")
-                for cache in caches { #expect(try await cache.get(key) == "two \(key)") }
+                for cache in caches {
+                    #expect(try await cache.get(key) == "two \(key)")
+                }
                 if key % 3 == 0 {
                     try await caches[(key + 2) % caches.count].remove(key)
-                    for cache in caches { #expect(try await cache.get(key) == nil) }
+                    for cache in caches {
+                        #expect(try await cache.get(key) == nil)
+                    }
                 }
             }
             let all = try await caches[0].getMany(0..<200)
             #expect(all.count == (0..<200).count { $0 % 3 != 0 })
             try await caches[1].removeAll()
-            for cache in caches { #expect(try await cache.getMany(0..<200).isEmpty) }
+            for cache in caches {
+                #expect(try await cache.getMany(0..<200).isEmpty)
+            }
         }
     }
 
@@ -69,8 +82,8 @@ import PeerCacheTestTraits
             let key = caches[0].untyped.key(1.keyBytes)
             try await caches[0].set(1, "old")
             let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
-            let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped,
-                stamp = sender.cluster.makeStamp(above: .zero)
+            let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped
+            let stamp = sender.cluster.makeStamp(above: .zero)
             let message = sender.message(.removeOlder(than: stamp), key: key.bytes)
             #expect(await sender.cluster.call(owner, message, timeout: RequestTimeout(.seconds(5))).status == .ok)
             #expect(caches.first { $0.untyped.cluster.me == owner }?.untyped.storedValue(key) == nil)
@@ -82,12 +95,16 @@ import PeerCacheTestTraits
         try await withStrictCluster(of: 3, source) { _, caches in
             for key in 0..<60 {
                 source.rows.withLock { $0[key] = "row \(key)" }
-                for cache in caches { #expect(try await cache.get(key) == "row \(key)") }
+                for cache in caches {
+                    #expect(try await cache.get(key) == "row \(key)")
+                }
             }
             #expect(source.loads.withLock { $0 } == 60)
             source.rows.withLock { $0[1] = "new" }
             try await caches[2].remove(1)
-            for cache in caches { #expect(try await cache.get(1) == "new") }
+            for cache in caches {
+                #expect(try await cache.get(1) == "new")
+            }
             #expect(try await caches[0].get(1_000) == nil)
         }
     }
@@ -96,7 +113,9 @@ import PeerCacheTestTraits
         try await withStrictCluster(of: 3) { _, caches in
             let large = String(repeating: "x", count: 700_000)
             try await caches[0].set(1, large)
-            for cache in caches { #expect(try await cache.get(1) == large) }
+            for cache in caches {
+                #expect(try await cache.get(1) == large)
+            }
         }
     }
 
@@ -105,12 +124,17 @@ import PeerCacheTestTraits
         try await withCluster(
             of: 1,
             configure: {
-                $0.minimumPeers = 2; $0.requestTimeout = .milliseconds(200)
+                $0.minimumPeers = 2
+                $0.requestTimeout = .milliseconds(200)
             }
         ) { peers in
             let localOnly = peers[0].cache("strict", key: Int.self, value: String.self, options: options)
             await #expect(throws: PeerCacheError.self) { try await localOnly.set(1, "x") }
-            do { _ = try await localOnly.get(1) } catch let error as PeerCacheError { #expect(error.code == .quorumUnavailable) }
+            do {
+                _ = try await localOnly.get(1)
+            } catch let error as PeerCacheError {
+                #expect(error.code == .quorumUnavailable)
+            }
             source.rows.withLock { $0[2] = "row" }
             let loading = peers[0].cache("loading", key: Int.self, value: String.self, options: options) { source.load($0) }
             #expect(try await loading.get(2) == "row")
@@ -138,7 +162,9 @@ import PeerCacheTestTraits
     /// A peer that joins or takes over a slot votes only after it has the previous voters' data.
     @Test func writesSurviveDeploys() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            for key in 0..<100 { try await caches[0].set(key, "value \(key)") }
+            for key in 0..<100 {
+                try await caches[0].set(key, "value \(key)")
+            }
             for round in 0..<2 {
                 let seed = try #require(peers[0].address)
                 let peer = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.minimumPeers = 2 })
@@ -162,7 +188,8 @@ import PeerCacheTestTraits
     /// the voter's eviction watermark.
     @Test func aVoterThatMissedWritesIsRepaired() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let untypedCaches = caches.map(\.untyped), lagging = untypedCaches[2]
+            let untypedCaches = caches.map(\.untyped)
+            let lagging = untypedCaches[2]
             let hashes = (0..<40).map { untypedCaches[0].hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
                 let stamp = peers[0].cluster.makeStamp(above: .zero)
@@ -170,15 +197,21 @@ import PeerCacheTestTraits
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
                     _ = untyped.key(key.keyBytes).withView { key in content.withView { untyped.apply($0, to: key, stamp: stamp) } }
                 }
-                if key.isMultiple(of: 4) { lagging.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp) }
+                if key.isMultiple(of: 4) {
+                    lagging.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp)
+                }
                 peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
-            func isStored(_ key: Int) -> Bool { lagging.storedValue(lagging.key(key.keyBytes)) != nil }
+            func isStored(_ key: Int) -> Bool {
+                lagging.storedValue(lagging.key(key.keyBytes)) != nil
+            }
             try await eventually("the voter is repaired") {
                 hashes.indices.allSatisfy { isStored($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
             }
-            for key in stride(from: 0, to: 40, by: 4) { #expect(!isStored(key)) }
+            for key in stride(from: 0, to: 40, by: 4) {
+                #expect(!isStored(key))
+            }
             #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
             #expect(lagging.counters.value(.served) == 0)
         }

@@ -18,33 +18,49 @@ import PeerCacheTestTraits
 /// count, whereas a wrongly extended deadline raises the count.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct CallDeadlineTests {
     enum Call: CaseIterable {
-        case get, getIfPresent, set, update
+        case get
+        case getIfPresent
+        case set
+        case update
 
         var request: RequestKind {
             switch self {
-            case .get: .get
-            case .getIfPresent, .update: .look
-            case .set: .set
+            case .get:
+                .get
+            case .getIfPresent, .update:
+                .look
+            case .set:
+                .set
             }
         }
 
         func run(on cache: Cache<Int, Int>) async throws {
             switch self {
-            case .get: _ = try await cache.get(1)
-            case .getIfPresent: _ = try await cache.getIfPresent(1)
-            case .set: try await cache.set(1, 1)
-            case .update: try await cache.update(1) { $0 = 1 }
+            case .get:
+                _ = try await cache.get(1)
+            case .getIfPresent:
+                _ = try await cache.getIfPresent(1)
+            case .set:
+                try await cache.set(1, 1)
+            case .update:
+                try await cache.update(1) { $0 = 1 }
             }
         }
     }
 
     /// Runs `body` with a peer whose `requestTimeout` is one second, and a scripted member that owns all keys.
     private func withScriptedOwner(
-        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true), group: any EventLoopGroup = testEventLoopGroup(),
+        options: CacheOptions = .init(nearFor: .zero, throwsIfUnreachable: true),
+        group: any EventLoopGroup = testEventLoopGroup(),
         answer: @escaping @Sendable (WireRequest, PeerConnection, CachePeer) -> Bool,
         _ body: (CachePeer, Cache<Int, Int>, ScriptedPeer) async throws -> Void
     ) async throws {
-        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(
+            testConfiguration {
+                $0.identity.weight = 0
+                $0.requestTimeout = .seconds(1)
+            }
+        ) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: options)
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: { answer($0, $1, peer) }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
@@ -63,7 +79,11 @@ import PeerCacheTestTraits
     }
 
     private static func respond(
-        _ status: ResponseStatus, to id: UInt64, on connection: PeerConnection, of peer: CachePeer, after delay: Duration
+        _ status: ResponseStatus,
+        to id: UInt64,
+        on connection: PeerConnection,
+        of peer: CachePeer,
+        after delay: Duration
     ) {
         Task {
             try await ClusterClock.sleep(for: delay)
@@ -79,7 +99,9 @@ import PeerCacheTestTraits
             let id = request.id
             Task {
                 try await ClusterClock.sleep(for: .milliseconds(400))
-                if placementChanges { Self.changePlacement(at: peer) }
+                if placementChanges {
+                    Self.changePlacement(at: peer)
+                }
                 var refusal = WireResponse(id: id, status: .notOwner)
                 refusal.placement = peer.cluster.table.routing.digest
                 connection.respond(refusal)
@@ -109,17 +131,31 @@ import PeerCacheTestTraits
                 defer { group.cancelAll() }
                 group.addTask {
                     switch call {
-                    case "getIfPresent": _ = try await cache.getIfPresent(1)
-                    case "set": try await cache.set(1, 1)
-                    case "setMany": try await cache.setMany([1: 1, 2: 2])
-                    case "remove": try await cache.remove(1)
-                    case "removeMany": try await cache.removeMany([1, 2])
-                    case "invalidate": await cache.invalidate(1)
-                    case "update": try await cache.update(1) { $0 = 1 }
-                    default: _ = try await cache.keys()
+                    case "getIfPresent":
+                        _ = try await cache.getIfPresent(1)
+                    case "set":
+                        try await cache.set(1, 1)
+                    case "setMany":
+                        try await cache.setMany([1: 1, 2: 2])
+                    case "remove":
+                        try await cache.remove(1)
+                    case "removeMany":
+                        try await cache.removeMany([1, 2])
+                    case "invalidate":
+                        await cache.invalidate(1)
+                    case "update":
+                        try await cache.update(1) { $0 = 1 }
+                    default:
+                        _ = try await cache.keys()
                     }
                 }
-                try await eventually("the call waits") { if case .discovering(_, _?) = lifecycle.currentPhase { true } else { false } }
+                try await eventually("the call waits") {
+                    if case .discovering(_, _?) = lifecycle.currentPhase {
+                        true
+                    } else {
+                        false
+                    }
+                }
                 try await ClusterClock.sleep(for: .milliseconds(400))
                 lifecycle.setJoined(true)
                 try await eventually("the owner has received a request") { firstTimeout.withLock { $0 != nil } }
@@ -132,21 +168,29 @@ import PeerCacheTestTraits
         let single: RequestKind = batch == .getMany ? .get : .set
         try await withScriptedOwner { request, connection, peer in
             guard request.kind == batch || request.kind == single else { return false }
-            let id = request.id, kind = request.kind, delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
+            let id = request.id
+            let kind = request.kind
+            let delay: Duration = request.kind == batch ? .milliseconds(700) : .milliseconds(200)
             Task {
                 try await ClusterClock.sleep(for: delay)
                 // To refuse a `setMany`, an owner responds with `.ok` and marks each refused key in the response body.
                 var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
                 refusal.placement = peer.cluster.table.routing.digest
                 [1, 1 as UInt8].withUnsafeBytes { refused in
-                    if kind == .setMany { refusal.value = refused }
+                    if kind == .setMany {
+                        refusal.value = refused
+                    }
                     connection.respond(refusal)
                 }
             }
             return true
         } _: { _, cache, owner in
             await #expect(throws: PeerCacheError.self) {
-                if batch == .getMany { _ = try await cache.getMany([1, 2]) } else { try await cache.setMany([1: 1, 2: 2]) }
+                if batch == .getMany {
+                    _ = try await cache.getMany([1, 2])
+                } else {
+                    try await cache.setMany([1: 1, 2: 2])
+                }
             }
             try await eventually("the owner has received a single request") { owner.count(of: single) > 0 }
             #expect(owner.count(of: single) <= 4, "for each key, only two round trips of 200 ms can start in the remaining 300 ms")
@@ -156,7 +200,8 @@ import PeerCacheTestTraits
     /// With `ackedBy: 2`, the keys are written individually. The test writes one more key than the concurrency limit allows, so the last
     /// write cannot start until an earlier write has finished.
     @Test func individualWritesOfSetManyShareOneDeadline() async throws {
-        let width = LoadLimiter.maxConcurrency, received = Lock(0)
+        let width = LoadLimiter.maxConcurrency
+        let received = Lock(0)
         try await withScriptedOwner(options: .init(copies: 3, ackedBy: 2)) { request, connection, peer in
             guard request.kind == .set else { return false }
             let isEarly = received.withLock { exchange(&$0, with: $0 + 1) } < width
@@ -192,7 +237,9 @@ import PeerCacheTestTraits
             // Two of these values fit into one request. The owner acknowledges single writes at once.
             let value = ByteBuffer(repeating: 0, count: 60_000)
             try? await cache.untyped.writeMany(
-                (0..<8).map { .init(key: cache.untyped.key($0.keyBytes), value: value) }, ttl: nil, since: ClusterClock.monotonicNanoseconds
+                (0..<8).map { .init(key: cache.untyped.key($0.keyBytes), value: value) },
+                ttl: nil,
+                since: ClusterClock.monotonicNanoseconds
             )
             try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
             #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch used 700 of the 1000 ms")
@@ -223,15 +270,22 @@ import PeerCacheTestTraits
 
     private static func grantLock(to id: UInt64, on connection: PeerConnection, found: FoundValue? = nil) {
         respond(
-            to: id, on: connection,
-            with: LockReply(valueBytesMax: 1 << 20, values: [VersionedValue(found: found, latestKnownStamp: .zero)]).encoded())
+            to: id,
+            on: connection,
+            with: LockReply(valueBytesMax: 1 << 20, values: [VersionedValue(found: found, latestKnownStamp: .zero)]).encoded()
+        )
     }
 
     /// Locks key 1, and then sleeps until the lock's deadline has been exceeded by `elapsed`.
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
         let locked = try await LockedKeys(
-            [cache.untyped.key(1.keyBytes)], of: cache.untyped, .write, valueBytesMax: nil, deadline: deadline)
+            [cache.untyped.key(1.keyBytes)],
+            of: cache.untyped,
+            .write,
+            valueBytesMax: nil,
+            deadline: deadline
+        )
         try await ClusterClock.sleep(for: elapsed + .nanoseconds(deadline - ClusterClock.monotonicNanoseconds))
         return try #require(locked)
     }
@@ -245,9 +299,12 @@ import PeerCacheTestTraits
     @Test func writeAfterLostLockKeepsTheDeadlineOfTheTransaction() async throws {
         try await withScriptedOwner { request, connection, peer in
             switch request.kind {
-            case .lock: Self.grantLock(to: request.id, on: connection)
-            case .change, .look: Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
-            default: return false
+            case .lock:
+                Self.grantLock(to: request.id, on: connection)
+            case .change, .look:
+                Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
+            default:
+                return false
             }
             return true
         } _: { _, cache, owner in
@@ -260,14 +317,20 @@ import PeerCacheTestTraits
     /// A transaction that is past its deadline skips an unresponsive owner. Otherwise, a large transaction would wait for separate timeouts
     /// for each of its keys.
     @Test(.realTime) func overdueTransactionSkipsAnUnresponsiveOwner() async throws {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), stall = DispatchSemaphore(value: 0)
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let stall = DispatchSemaphore(value: 0)
         defer { group.shutdownGracefully { _ in } }
         try await withScriptedOwner(group: group) { request, connection, _ in
-            if request.kind == .inspect { stall.wait() }
-            if request.kind == .lock { Self.grantLock(to: request.id, on: connection) }
+            if request.kind == .inspect {
+                stall.wait()
+            }
+            if request.kind == .lock {
+                Self.grantLock(to: request.id, on: connection)
+            }
             return request.kind == .lock
         } _: { _, cache, owner in
-            let locked = try await lock(cache, thenSpend: .seconds(2)), timeout = RequestTimeout(.seconds(60))
+            let locked = try await lock(cache, thenSpend: .seconds(2))
+            let timeout = RequestTimeout(.seconds(60))
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
@@ -283,15 +346,27 @@ import PeerCacheTestTraits
     /// requests must use the lock's deadline.
     @Test(arguments: [RequestKind.remove, .get]) func stepsOfLockingKeepTheDeadlineOfTheLock(step: RequestKind) async throws {
         let large = FoundValue(
-            bytes: ByteBuffer(repeating: 0, count: 100_000), object: nil, stamp: .zero, ttlMilliseconds: nil, source: .own)
+            bytes: ByteBuffer(repeating: 0, count: 100_000),
+            object: nil,
+            stamp: .zero,
+            ttlMilliseconds: nil,
+            source: .own
+        )
         let shortestTimeout = Lock(UInt32.max)
         try await withScriptedOwner { request, connection, _ in
-            if request.kind == step { shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) } }
-            if request.kind == .lock { Self.grantLock(to: request.id, on: connection, found: large) }
+            if request.kind == step {
+                shortestTimeout.withLock { $0 = min($0, request.deadlineMilliseconds) }
+            }
+            if request.kind == .lock {
+                Self.grantLock(to: request.id, on: connection, found: large)
+            }
             return request.kind == .lock || request.kind == step
         } _: { peer, cache, _ in
-            let untyped = cache.untyped, key = 1.keyBytes
-            if step == .remove { untyped.pendingRemovals.enqueue(.key(OwnedKey(untyped.key(key), of: untyped))) }
+            let untyped = cache.untyped
+            let key = 1.keyBytes
+            if step == .remove {
+                untyped.pendingRemovals.enqueue(.key(OwnedKey(untyped.key(key), of: untyped)))
+            }
             try await eventually("a request has less time than requestTimeout") {
                 let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
                 _ = try? await ByteCache(peer, cache.name).lock([key], .read, valueBytesMax: 1 << 20, until: deadline)

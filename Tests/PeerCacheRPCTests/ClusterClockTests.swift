@@ -19,7 +19,10 @@ import PeerCacheTestTraits
             group.addTask { try await first.run() }
             try await eventually("the first peer listens") { first.address != nil }
             let second = try CachePeer(
-                configuration: testConfiguration { $0.discovery = .custom(source) }, me: .random(), clock: wrong)
+                configuration: testConfiguration { $0.discovery = .custom(source) },
+                me: .random(),
+                clock: wrong
+            )
             let id = second.id
             group.addTask { try await second.run() }
             let caches = [first, second].map { $0.cache("c", key: String.self, value: String.self, options: .init(ttl: .seconds(600))) }
@@ -42,7 +45,13 @@ import PeerCacheTestTraits
     /// A discovery source that returns no addresses until the test supplies one.
     private final class DelayedDiscovery: PeerDiscovery {
         private let addresses = Lock<[String]>([])
-        func found(_ address: String) { addresses.withLock { $0 = [address] } }
-        func peers() async throws -> [String] { addresses.withLock { $0 } }
+
+        func found(_ address: String) {
+            addresses.withLock { $0 = [address] }
+        }
+
+        func peers() async throws -> [String] {
+            addresses.withLock { $0 }
+        }
     }
 }

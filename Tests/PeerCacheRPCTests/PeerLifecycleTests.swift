@@ -17,9 +17,12 @@ import PeerCacheTestTraits
             configuration: testConfiguration {
                 $0.requestTimeout = .milliseconds(10)
                 $0.logger = log.logger
-            })
+            }
+        )
         let cache = peer.cache("c", key: Int.self, value: String.self) { "row \($0)" }
-        for _ in 0..<3 { try await expectError(.notRunning) { _ = try await cache.get(1) } }
+        for _ in 0..<3 {
+            try await expectError(.notRunning) { _ = try await cache.get(1) }
+        }
         #expect(log.lines.filter { $0.hasPrefix("warning") && $0.contains("never run") }.count == 1, "\(log.lines)")
     }
 
@@ -36,7 +39,9 @@ import PeerCacheTestTraits
         }
         let longTimeout = PeerLifecycle(changes: changes, startTimeout: .seconds(3600), logger: testConfiguration().logger)
         longTimeout.enter(.discovering(peer.transport, deadline: waitingEnds))
-        for _ in 0..<10 { try await longTimeout.waitUntilStarted() }
+        for _ in 0..<10 {
+            try await longTimeout.waitUntilStarted()
+        }
     }
 
     @Test func cancelledPeerReleasesItsPortAndAnnouncesItsDeparture() async throws {

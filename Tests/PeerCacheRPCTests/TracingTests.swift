@@ -30,16 +30,20 @@ import PeerCacheTestTraits
             // Until the peers are ready, the owner also queries previous owners, which would add spans.
             try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }
             var id = 0
-            while try await caches[0].explain(id).isOwnedHere { id += 1 }
+            while try await caches[0].explain(id).isOwnedHere {
+                id += 1
+            }
             try await withSpan("request") { _ in try await caches[0].expect(id, "row \(id)") }
             let request = try #require(tracer.finishedSpans.last { $0.operationName == "request" })
             let trace = tracer.finishedSpans.filter { $0.spanContext.traceID == request.spanContext.traceID }
             func child(_ parent: FinishedInMemorySpan, _ name: String) throws -> FinishedInMemorySpan {
                 try #require(
                     trace.first { $0.operationName == name && $0.spanContext.parentSpanID == parent.spanContext.spanID },
-                    "\(name) in \(trace)")
+                    "\(name) in \(trace)"
+                )
             }
-            let call = try child(request, "get traced"), load = try child(call, "load traced")
+            let call = try child(request, "get traced")
+            let load = try child(call, "load traced")
             _ = try child(load, "query")
             #expect(call.kind == .client && load.kind == .internal && trace.count == 4)
             #expect(!trace.contains { "\($0.attributes)".contains("row \(id)") })
@@ -47,7 +51,9 @@ import PeerCacheTestTraits
     }
 
     @Test func loaderErrorFailsTheSpanWithoutRecordingItsText() async throws {
-        struct Failure: Error { let secret = "name of a customer" }
+        struct Failure: Error {
+            let secret = "name of a customer"
+        }
         _ = Self.tracer
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("failing", key: Int.self, value: String.self) { _ in throw Failure() }
@@ -62,7 +68,9 @@ import PeerCacheTestTraits
         _ = Self.tracer
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("quiet", key: Int.self, value: String.self) { "row \($0)" } }
-            for id in 0..<50 { try await caches[0].expect(id, "row \(id)") }
+            for id in 0..<50 {
+                try await caches[0].expect(id, "row \(id)")
+            }
             #expect(spans(of: "quiet").isEmpty)
         }
     }

@@ -18,7 +18,9 @@ import PeerCacheTestTraits
     }
 
     @Test func emptyPasswordWithoutAUserMeansNoLogin() throws {
-        for url in ["redis://:@h", "redis://@h:6379/0"] { #expect(try RedisAddress(url) == RedisAddress("redis://h")) }
+        for url in ["redis://:@h", "redis://@h:6379/0"] {
+            #expect(try RedisAddress(url) == RedisAddress("redis://h"))
+        }
         let named = try RedisAddress("redis://user:@h")
         #expect(named.user == "user" && named.password == "")
     }
@@ -42,11 +44,15 @@ import PeerCacheTestTraits
         let bytes = RedisReply.bytes(Array("a\r\nb\r".utf8))
         let expected: [RedisReply] = [.status("OK"), bytes, .integer(-7), .null, .bytes([]), .error("ERR no"), .null]
         for size in 1...text.utf8.count {
-            var input = ByteBuffer(), replies: [RedisReply] = [], rest = Array(text.utf8)[...]
+            var input = ByteBuffer()
+            var replies: [RedisReply] = []
+            var rest = Array(text.utf8)[...]
             while !rest.isEmpty {
                 input.writeBytes(rest.prefix(size))
                 rest = rest.dropFirst(size)
-                while let reply = try RedisReplyParser(bytesMax: 5).next(&input) { replies.append(reply) }
+                while let reply = try RedisReplyParser(bytesMax: 5).next(&input) {
+                    replies.append(reply)
+                }
             }
             #expect(replies == expected && input.readableBytes == 0, "chunk size \(size)")
         }
@@ -72,7 +78,9 @@ import PeerCacheTestTraits
     }
 
     @Test func unsupportedServersAreRejectedWithAReason() throws {
-        func state(_ info: String) throws -> String { try RedisTierStore.datasetID(RedisTierStore.info([.bytes(Array(info.utf8))])) }
+        func state(_ info: String) throws -> String {
+            try RedisTierStore.datasetID(RedisTierStore.info([.bytes(Array(info.utf8))]))
+        }
         #expect(try state("# Server\r\nredis_mode:standalone\r\nrun_id:abc\r\nrole:master\r\n") == "abc")
         // A server that was temporarily a replica keeps its `run_id`, but may have lost earlier writes.
         let before = try state("run_id:abc\r\nrole:master\r\nmaster_replid:1\r\n")

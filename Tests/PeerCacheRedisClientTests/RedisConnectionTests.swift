@@ -13,7 +13,9 @@ import Testing
         typealias InboundIn = ByteBuffer
         let response: String
 
-        init(_ response: String) { self.response = response }
+        init(_ response: String) {
+            self.response = response
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             context.channel.writeAndFlush(ByteBuffer(string: response), promise: nil)
@@ -35,7 +37,8 @@ import Testing
 
         // If a bug kept the connection from resuming the caller, the test would hang, even after cancellation. To prevent that, run the
         // caller in its own task and wait for a promise that has a timeout.
-        let loop = group.next(), replies = loop.makePromise(of: [RedisReply].self)
+        let loop = group.next()
+        let replies = loop.makePromise(of: [RedisReply].self)
         let caller = replies.completeWithTask { [ping] in try await connection.send(ping) }
         let timeout = loop.scheduleTask(in: .seconds(20)) { replies.fail(CallerWasNotResumed()) }
         defer {

@@ -17,7 +17,9 @@ import PeerCacheTestTraits
     private final class Seeds: PeerDiscovery {
         let addresses = Lock<[String]>([])
 
-        func peers() async throws -> [String] { addresses.withLock { $0 } }
+        func peers() async throws -> [String] {
+            addresses.withLock { $0 }
+        }
     }
 
     /// A fake database with separate rows for each region.
@@ -27,7 +29,11 @@ import PeerCacheTestTraits
 
         func write(_ text: String, to keys: Range<Int>, in regions: [String] = ["eu", "us"]) {
             rows.withLock { rows in
-                for region in regions { for key in keys { rows[region, default: [:]][key] = text } }
+                for region in regions {
+                    for key in keys {
+                        rows[region, default: [:]][key] = text
+                    }
+                }
             }
         }
 
@@ -38,23 +44,29 @@ import PeerCacheTestTraits
     }
 
     private struct Regions {
-        let eu: TestCluster, us: TestCluster
+        let eu: TestCluster
+        let us: TestCluster
         let rows: Rows
         let options: CacheOptions
 
         func cache(_ peer: CachePeer) -> Cache<Int, String> {
-            let region = peer.configuration.identity.region, rows = rows
+            let region = peer.configuration.identity.region
+            let rows = rows
             return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0, in: region) }
         }
 
-        func caches(_ cluster: TestCluster) -> [Cache<Int, String>] { cluster.peers.map(cache) }
+        func caches(_ cluster: TestCluster) -> [Cache<Int, String>] {
+            cluster.peers.map(cache)
+        }
 
         /// Disconnects `peers` from the region `others`, or reconnects them if `others` is nil.
         func setPartition(_ peers: [CachePeer], from others: TestCluster?) async throws {
             for peer in peers {
                 peer.regions?.links.forEach { ($0.observer as? CachePeer)?.partition(from: others?.peers.compactMap(\.address) ?? []) }
             }
-            if others == nil { return }
+            if others == nil {
+                return
+            }
             try await eventually("the remote region is unreachable") {
                 peers.allSatisfy { $0.snapshot().regions?.first?.isReached == false }
             }
@@ -62,14 +74,19 @@ import PeerCacheTestTraits
 
         func expect(_ cluster: TestCluster, _ keys: Range<Int>, _ value: String?) async throws {
             try await eventually("\(value ?? "nothing") is read") {
-                for cache in caches(cluster) { for key in keys where try await cache.get(key) != value { return false } }
+                for cache in caches(cluster) {
+                    for key in keys where try await cache.get(key) != value {
+                        return false
+                    }
+                }
                 return true
             }
         }
     }
 
     private func withRegions(_ options: CacheOptions = CacheOptions(), _ body: (Regions) async throws -> Void) async throws {
-        let seeds = ["eu": Seeds(), "us": Seeds()], rows = Rows()
+        let seeds = ["eu": Seeds(), "us": Seeds()]
+        let rows = Rows()
         func configure(_ region: String) -> @Sendable (inout CachePeerConfiguration) -> Void {
             { configuration in
                 configuration.identity.region = region
@@ -83,7 +100,9 @@ import PeerCacheTestTraits
             try await withTestCluster(2, configure: configure("us")) { us in
                 seeds["us"]?.addresses.withLock { $0 = us.peers.compactMap(\.address) }
                 let regions = Regions(eu: eu, us: us, rows: rows, options: options)
-                for cluster in [eu, us] { _ = regions.caches(cluster) }
+                for cluster in [eu, us] {
+                    _ = regions.caches(cluster)
+                }
                 try await eu.settle()
                 try await us.settle()
                 try await eventually("the regions are connected") {
@@ -96,13 +115,18 @@ import PeerCacheTestTraits
 
     @Test func changeRemovesDerivedValuesInTheOtherRegion() async throws {
         try await withRegions(CacheOptions(sourceLag: .zero)) { regions in
-            let writer = regions.caches(regions.eu)[0], input = regions.caches(regions.us)[0]
+            let writer = regions.caches(regions.eu)[0]
+            let input = regions.caches(regions.us)[0]
             let pages = regions.us.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [input]))
             try await regions.us.settle()
             for version in ["first", "invalidated", "cleared"] {
                 regions.rows.write(version, to: 0..<10)
-                if version == "invalidated" { await writer.invalidate(Array(0..<10)) }
-                if version == "cleared" { try await writer.removeAll() }
+                if version == "invalidated" {
+                    await writer.invalidate(Array(0..<10))
+                }
+                if version == "cleared" {
+                    try await writer.removeAll()
+                }
                 for key in 0..<10 {
                     try await eventually(version) { try await pages.getOrLoad(key) { try await input.get(key) } == version }
                     try await eventually("the page is stored") {
@@ -116,19 +140,29 @@ import PeerCacheTestTraits
 
     @Test func writeInvalidatesTheKeyInTheOtherRegion() async throws {
         try await withRegions(CacheOptions(nearFor: .zero)) { regions in
-            let (eu, us, rows) = (regions.caches(regions.eu), regions.caches(regions.us), regions.rows)
+            let eu = regions.caches(regions.eu)
+            let us = regions.caches(regions.us)
+            let rows = regions.rows
             rows.write("old", to: 0..<60)
             try await regions.expect(regions.us, 0..<60, "old")
             try await regions.expect(regions.eu, 40..<60, "old")
             rows.write("new", to: 0..<60)
-            for key in 0..<20 { try await eu[key % 2].remove(key) }
-            for key in 20..<40 { try await eu[key % 2].set(key, "new") }
-            for key in 40..<60 { try await eu[key % 2].update(key) { $0 = nil } }
+            for key in 0..<20 {
+                try await eu[key % 2].remove(key)
+            }
+            for key in 20..<40 {
+                try await eu[key % 2].set(key, "new")
+            }
+            for key in 40..<60 {
+                try await eu[key % 2].update(key) { $0 = nil }
+            }
             try await regions.expect(regions.us, 0..<60, "new")
             // The US region now writes the value that the EU region already has. This must not invalidate the EU region's entries, and the
             // EU region must not send an invalidation back.
             let loads = rows.loads.withLock { $0 }
-            for key in 20..<40 { try await us[key % 2].set(key, "new") }
+            for key in 20..<40 {
+                try await us[key % 2].set(key, "new")
+            }
             try await eventually("all invalidations are delivered") {
                 (regions.eu.peers + regions.us.peers).allSatisfy { $0.snapshot().regions?.allSatisfy { $0.keysWaiting == 0 } == true }
             }
@@ -138,7 +172,11 @@ import PeerCacheTestTraits
             }
             #expect(rows.loads.withLock { $0 } == loads)
             // Updates apply per region, so each region has its own counter.
-            for cache in [eu[0], us[0]] { for _ in 0..<3 { try await cache.update(100) { $0 = ($0 ?? "") + "x" } } }
+            for cache in [eu[0], us[0]] {
+                for _ in 0..<3 {
+                    try await cache.update(100) { $0 = ($0 ?? "") + "x" }
+                }
+            }
             #expect(try await eu[1].get(100) == "xxx")
             #expect(try await us[1].get(100) == "xxx")
         }
@@ -176,8 +214,11 @@ import PeerCacheTestTraits
     @Test func removeAllPropagatesAcrossRegions() async throws {
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<20)
-            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
-            for key in 0..<10 { try await us[0].set(key, "tagged", tags: ["t"]) }
+            let eu = regions.caches(regions.eu)
+            let us = regions.caches(regions.us)
+            for key in 0..<10 {
+                try await us[0].set(key, "tagged", tags: ["t"])
+            }
             try await regions.expect(regions.us, 0..<10, "tagged")
             try await regions.expect(regions.us, 10..<20, "old")
             regions.rows.write("new", to: 0..<20)
@@ -197,15 +238,21 @@ import PeerCacheTestTraits
             let before = regions.eu.peers
             try await regions.setPartition(before, from: regions.us)
             regions.rows.write("new", to: 0..<50)
-            for key in 0..<25 { try await regions.caches(regions.eu)[key % 2].remove(key) }
+            for key in 0..<25 {
+                try await regions.caches(regions.eu)[key % 2].remove(key)
+            }
             try await eventually("the invalidations are queued") {
                 before.contains { ($0.snapshot().regions?.first?.keysWaiting ?? 0) > 0 }
             }
             try await regions.expect(regions.us, 0..<25, "old")
             let added = try await regions.eu.join()
             try await regions.setPartition([added], from: regions.us)
-            for peer in before { try await regions.eu.stop(peer) }
-            for key in 25..<50 { try await regions.cache(added).remove(key) }
+            for peer in before {
+                try await regions.eu.stop(peer)
+            }
+            for key in 25..<50 {
+                try await regions.cache(added).remove(key)
+            }
             try await regions.expect(regions.us, 0..<50, "old")
             try await regions.setPartition([added], from: nil)
             try await regions.expect(regions.us, 0..<50, "new")
@@ -216,15 +263,22 @@ import PeerCacheTestTraits
         try await withRegions { regions in
             regions.rows.write("old", to: 0..<50)
             try await regions.expect(regions.us, 0..<50, "old")
-            let owner = regions.eu.peers[0], cache = regions.cache(owner)
+            let owner = regions.eu.peers[0]
+            let cache = regions.cache(owner)
             try await regions.setPartition([owner], from: regions.us)
             var keys: [Int] = []
-            for key in 0..<50 where try await cache.explain(key).isOwnedHere { keys.append(key) }
+            for key in 0..<50 where try await cache.explain(key).isOwnedHere {
+                keys.append(key)
+            }
             regions.rows.write("new", to: 0..<50)
-            for key in keys { try await cache.remove(key) }
+            for key in keys {
+                try await cache.remove(key)
+            }
             try await regions.eu.kill(owner)
             try await eventually("the successor has sent the invalidations") {
-                for key in keys where try await regions.caches(regions.us)[0].get(key) != "new" { return false }
+                for key in keys where try await regions.caches(regions.us)[0].get(key) != "new" {
+                    return false
+                }
                 return true
             }
             #expect(!keys.isEmpty)
@@ -236,10 +290,14 @@ import PeerCacheTestTraits
             regions.rows.write("old", to: 0..<5)
             try await regions.expect(regions.us, 0..<5, "old")
             regions.rows.write("new", to: 0..<5, in: ["eu"])
-            for key in 0..<5 { try await regions.caches(regions.eu)[0].remove(key) }
+            for key in 0..<5 {
+                try await regions.caches(regions.eu)[0].remove(key)
+            }
             let loads = regions.rows.loads.withLock { $0 }
             try await eventually("the keys are loaded from the lagging database") {
-                for key in 0..<5 { _ = try await regions.caches(regions.us)[0].get(key) }
+                for key in 0..<5 {
+                    _ = try await regions.caches(regions.us)[0].get(key)
+                }
                 return regions.rows.loads.withLock { $0 } >= loads + 5
             }
             try await regions.expect(regions.us, 0..<5, "old")
@@ -253,11 +311,17 @@ import PeerCacheTestTraits
         try await withRegions(CacheOptions(sourceLag: .seconds(2))) { regions in
             let cache = regions.caches(regions.us)[0]
             regions.rows.write("old", to: 0..<20)
-            for key in 0..<5 { try await cache.remove(key) }
-            for key in 0..<20 { try await cache.expect(key, "old") }
+            for key in 0..<5 {
+                try await cache.remove(key)
+            }
+            for key in 0..<20 {
+                try await cache.expect(key, "old")
+            }
             // Reading the other keys keeps the renewals going.
             for _ in 0..<25 {
-                for key in 5..<20 { try await cache.expect(key, "old") }
+                for key in 5..<20 {
+                    try await cache.expect(key, "old")
+                }
                 try await ClusterClock.sleep(for: .milliseconds(100))
             }
             #expect(cache.nearValue(5) == "old" && (0..<5).allSatisfy { cache.nearValue($0) == nil })
@@ -266,7 +330,8 @@ import PeerCacheTestTraits
 
     @Test func valuesAreReplicatedAcrossRegions() async throws {
         try await withRegions(CacheOptions(ttl: .seconds(600), nearFor: .zero, acrossRegions: .values)) { regions in
-            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
+            let eu = regions.caches(regions.eu)
+            let us = regions.caches(regions.us)
             // Wait until the clusters are 30 seconds old. Until then, an owner cannot know whether other peers have written to its keys.
             for cluster in [regions.eu, regions.us] {
                 try await eventually("the owners know of all writes to their keys") {
@@ -279,9 +344,13 @@ import PeerCacheTestTraits
                 }
             }
             // The database is empty, so any value in the other region must have been replicated.
-            for key in 0..<20 { try await eu[key % 2].set(key, "eu", tags: ["t"]) }
+            for key in 0..<20 {
+                try await eu[key % 2].set(key, "eu", tags: ["t"])
+            }
             try await regions.expect(regions.us, 0..<20, "eu")
-            for key in 0..<10 { try await us[key % 2].update(key) { $0 = ($0 ?? "") + ", us" } }
+            for key in 0..<10 {
+                try await us[key % 2].update(key) { $0 = ($0 ?? "") + ", us" }
+            }
             try await regions.expect(regions.eu, 0..<10, "eu, us")
             try await regions.expect(regions.us, 0..<10, "eu, us")
             try await us[0].remove(1)
@@ -302,14 +371,16 @@ import PeerCacheTestTraits
             configuration: testConfiguration {
                 $0.identity.region = "eu"
                 $0.otherRegions = ["us": somewhere, "asia": somewhere]
-            })
+            }
+        )
         let cache = peer.cache("c", key: Int.self, value: String.self, options: CacheOptions(acrossRegions: .values))
         await #expect { try await cache.get(1) } throws: { "\($0)".contains("use .removals") }
     }
 
     @Test func cacheCanOptOutOfCrossRegionInvalidation() async throws {
         try await withRegions(CacheOptions(acrossRegions: .nothing)) { regions in
-            let eu = regions.caches(regions.eu), us = regions.caches(regions.us)
+            let eu = regions.caches(regions.eu)
+            let us = regions.caches(regions.us)
             try await us[0].set(1, "us")
             try await eu[0].set(1, "eu")
             try await eu[0].removeAll()
@@ -324,14 +395,16 @@ import PeerCacheTestTraits
             configuration: testConfiguration {
                 $0.identity.region = "eu"
                 $0.otherRegions = ["us": .peers(["\(ClosedPorts.first)"])]
-            })
+            }
+        )
         try await withGracefulShutdown(eu) {
             try await eventually("the peer listens") { eu.address != nil }
             let us = try CachePeer(
                 configuration: testConfiguration(seeds: [eu.address].compactMap(\.self)) {
                     $0.identity.region = "us"
                     $0.otherRegions = ["eu": .peers(["\(ClosedPorts.first)"])]
-                })
+                }
+            )
             try await withGracefulShutdown(us) {
                 try await eventually("readiness reports the reason") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
                 #expect(us.snapshot().memberCount == 1 && eu.snapshot().memberCount == 1)
@@ -346,9 +419,12 @@ import PeerCacheTestTraits
                     configuration: testConfiguration {
                         $0.identity.region = region
                         $0.otherRegions = others
-                    })
+                    }
+                )
                 return ""
-            } catch { return "\(error)" }
+            } catch {
+                return "\(error)"
+            }
         }
         let somewhere = CachePeerConfiguration.Discovery.peers(["\(ClosedPorts.first)"])
         #expect(refusal("eu", ["us": somewhere]).isEmpty)

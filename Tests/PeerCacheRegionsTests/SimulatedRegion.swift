@@ -22,49 +22,64 @@ struct SimulatedRegion {
 
         var isIdle: Bool { outbox.isEmpty && dirtyBuckets.all.isEmpty && transfer == nil }
     }
+
     private struct Transfer {
         var batch: Outbox.Batch?
         var buckets: BucketSet?
         /// The arrival time of the request, the arrival time of the response, and the sender's deadline.
-        var arrivesAt: Int64, responseArrivesAt: Int64, timesOutAt: Int64
+        var arrivesAt: Int64
+        var responseArrivesAt: Int64
+        var timesOutAt: Int64
         var hasArrived = false
     }
+
     /// A cached entry in the remote region.
     private struct CachedEntry {
         var version = 0
         /// The time at which the entry expires and must be reloaded.
         var ends = Int64.max
     }
+
     private struct Load {
-        let key: Int, version: Int
-        let began: Int64, ends: Int64
+        let key: Int
+        let version: Int
+        let began: Int64
+        let ends: Int64
     }
 
-    private static let delay: Int64 = 80, timeout: Int64 = 2_000, keys = 16
+    private static let delay: Int64 = 80
+    private static let timeout: Int64 = 2_000
+    private static let keys = 16
     private var random: SeededRandom
     private var now: Int64 = 1_000_000
     /// The current membership view. A crashed peer stays in it until it is declared dead.
-    private var peers: [Peer] = [], nextID: UInt64 = 1
+    private var peers: [Peer] = []
+    private var nextID: UInt64 = 1
     private var dead: (id: UInt64, until: Int64)?
-    private var partitionStart: Int64?, longestPartition: Int64 = 0, lastPartition: (length: Int64, ended: Int64) = (0, 0)
+    private var partitionStart: Int64?
+    private var longestPartition: Int64 = 0
+    private var lastPartition: (length: Int64, ended: Int64) = (0, 0)
     /// The time at which the remote database has replicated all writes from the last partition.
     private var caughtUpAt: Int64 = 0
     private let hashes: [UInt64]
     /// The versions of each key. `since` is the time at which the version reaches the remote database.
     private var rows = [[(version: Int, since: Int64)]](repeating: [(0, 0)], count: SimulatedRegion.keys)
-    private var remoteEntries = [CachedEntry?](repeating: nil, count: SimulatedRegion.keys),
-        removedAt = [Int64](repeating: 0, count: SimulatedRegion.keys)
+    private var remoteEntries = [CachedEntry?](repeating: nil, count: SimulatedRegion.keys)
+    private var removedAt = [Int64](repeating: 0, count: SimulatedRegion.keys)
     private var loads: [Load] = []
     /// The maximum replication lag of the remote database. Zero means that both regions share one database.
     private let lag: Int64
-    private(set) var writes = 0, staleReads = 0
+    private(set) var writes = 0
+    private(set) var staleReads = 0
 
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         hashes = (0..<Self.keys).map { _ in UInt64.random(in: .min ... .max, using: &random) }
         lag = Bool.random(using: &random) ? 5_000 : 0
         self.random = random
-        for _ in 0..<Int.random(in: 3...5, using: &random) { join() }
+        for _ in 0..<Int.random(in: 3...5, using: &random) {
+            join()
+        }
     }
 
     /// Runs one random history.
@@ -73,7 +88,9 @@ struct SimulatedRegion {
         for _ in 0..<Int.random(in: 20...120, using: &random) {
             advance(random.chance(0.05) ? .random(in: 1_000...40_000, using: &random) : .random(in: 0...200, using: &random))
             injectFault()
-            for _ in 0..<Int.random(in: 0...3, using: &random) { write(.random(in: 0..<Self.keys, using: &random)) }
+            for _ in 0..<Int.random(in: 0...3, using: &random) {
+                write(.random(in: 0..<Self.keys, using: &random))
+            }
             read(.random(in: 0..<Self.keys, using: &random))
         }
         // Stop injecting faults. First check that the invalidations arrive. Then check that the remote region replaces any stale values
@@ -83,7 +100,9 @@ struct SimulatedRegion {
         let hasOlder = (0..<Self.keys).filter { key in
             remoteEntries[key].map { $0.version < rows[key].last!.version && $0.ends > now } ?? false
         }
-        if lag == 0, longestPartition == 0, !hasOlder.isEmpty { return "stale after 12 s: keys \(hasOlder)" }
+        if lag == 0, longestPartition == 0, !hasOlder.isEmpty {
+            return "stale after 12 s: keys \(hasOlder)"
+        }
         advance(2 * max(lag, min(longestPartition, 600_000)) + 20_000)
         for key in 0..<Self.keys {
             read(key)
@@ -102,7 +121,9 @@ struct SimulatedRegion {
         return peers.indices.sorted { rank(peers[$0].id, slot) > rank(peers[$1].id, slot) }
     }
 
-    private func rank(_ id: UInt64, _ slot: Slot) -> UInt64 { publicHash("\(id) \(slot.index)") }
+    private func rank(_ id: UInt64, _ slot: Slot) -> UInt64 {
+        publicHash("\(id) \(slot.index)")
+    }
 
     private mutating func join() {
         change {
@@ -117,7 +138,9 @@ struct SimulatedRegion {
         body(&self)
         for (hash, old) in zip(hashes, before) {
             guard let old, peers[replicas(hash)[0]].id != old else { continue }
-            for index in peers.indices { peers[index].recent.moved(Slot(hash: hash), from: PeerID(high: 0, low: old)) }
+            for index in peers.indices {
+                peers[index].recent.moved(Slot(hash: hash), from: PeerID(high: 0, low: old))
+            }
         }
     }
 
@@ -131,33 +154,49 @@ struct SimulatedRegion {
         rows[key].append((rows[key].last!.version + 1, lag == 0 ? now : partitionStart == nil ? max(now + wait, caughtUpAt) : .max))
         let name = OwnedKey(cache: CacheIndex(0), bytes: [UInt8(key)])
         peers[replicaIndices[0]].outbox.enqueue(
-            name, hash: hashes[key], Stamp(clock: UInt64(now) << 16 | UInt64(writes & 0xFFFF), origin: 1))
+            name,
+            hash: hashes[key],
+            Stamp(clock: UInt64(now) << 16 | UInt64(writes & 0xFFFF), origin: 1)
+        )
         peers[replicaIndices[1]].recent.insert(BucketIndex(hash: hashes[key]))
     }
 
     private mutating func injectFault() {
         switch Int.random(in: 0..<40, using: &random) {
-        case 0 where partitionStart == nil: partitionStart = now
-        case 1...3: heal()
-        case 4 where peers.count < 6: join()
-        case 5 where peers.count > 3 && dead == nil: leave(Int.random(in: peers.indices, using: &random))
+        case 0 where partitionStart == nil:
+            partitionStart = now
+        case 1...3:
+            heal()
+        case 4 where peers.count < 6:
+            join()
+        case 5 where peers.count > 3 && dead == nil:
+            leave(Int.random(in: peers.indices, using: &random))
         // Crash only one peer at a time, because pending invalidations are lost if an owner and its replica both crash.
         case 6 where peers.count > 3 && dead == nil && partitionStart == nil && peers.allSatisfy(\.isIdle):
             let victim = Int.random(in: peers.indices, using: &random)
-            for key in 0..<Self.keys where replicas(hashes[key])[0] == victim { write(key) }
+            for key in 0..<Self.keys where replicas(hashes[key])[0] == victim {
+                write(key)
+            }
             dead = (peers[victim].id, now + .random(in: 500...9_000, using: &random))
-        default: break
+        default:
+            break
         }
     }
 
     private mutating func heal() {
         guard let since = partitionStart else { return }
         longestPartition = max(longestPartition, now - since)
-        if now - since > 3_000 { lastPartition = (now - since, now) }
+        if now - since > 3_000 {
+            lastPartition = (now - since, now)
+        }
         partitionStart = nil
         // The database now replicates the backlog, which may take as long as the partition lasted.
         caughtUpAt = max(caughtUpAt, now + .random(in: 0...min(now - since, 600_000), using: &random))
-        for key in rows.indices { for row in rows[key].indices where rows[key][row].since == .max { rows[key][row].since = caughtUpAt } }
+        for key in rows.indices {
+            for row in rows[key].indices where rows[key][row].since == .max {
+                rows[key][row].since = caughtUpAt
+            }
+        }
     }
 
     /// Models ``Regions/drain()``.
@@ -166,12 +205,18 @@ struct SimulatedRegion {
         change { $0.peers.remove(at: index) }
         var unsent = leaving.outbox.buckets
         unsent.formUnion(leaving.dirtyBuckets.all)
-        if isLagging(leaving) { unsent.formUnion(leaving.recent.buckets) }
-        for other in peers.indices { peers[other].dirtyBuckets.markDirty(unsent, at: now) }
+        if isLagging(leaving) {
+            unsent.formUnion(leaving.recent.buckets)
+        }
+        for other in peers.indices {
+            peers[other].dirtyBuckets.markDirty(unsent, at: now)
+        }
     }
 
     private func isLagging(_ peer: Peer) -> Bool {
-        if let partitionStart, now - partitionStart > 5_000 { return true }
+        if let partitionStart, now - partitionStart > 5_000 {
+            return true
+        }
         let oldest = [peer.outbox.oldest.map { Int64($0.milliseconds) }, peer.dirtyBuckets.oldest].compactMap(\.self).min()
         return oldest.map { now - $0 > 2_000 } ?? false
     }
@@ -191,9 +236,15 @@ struct SimulatedRegion {
         let end = now + time
         while now < end {
             now = min(end, now + (time > 5_000 ? 100 : 20))
-            if let dead, now >= dead.until { declareDead(dead.id) }
-            for index in peers.indices where peers[index].id != dead?.id { tick(index) }
-            for load in loads where load.ends <= now { store(load) }
+            if let dead, now >= dead.until {
+                declareDead(dead.id)
+            }
+            for index in peers.indices where peers[index].id != dead?.id {
+                tick(index)
+            }
+            for load in loads where load.ends <= now {
+                store(load)
+            }
             loads.removeAll { $0.ends <= now }
         }
     }
@@ -207,18 +258,24 @@ struct SimulatedRegion {
             }
             peers[index].transfer = transfer
             if transfer.hasArrived, now >= transfer.responseArrivesAt, partitionStart == nil {
-                let length = min(lastPartition.length, DirtyBuckets.maxRepeatDelay),
-                    backlog = now < lastPartition.ended + length ? length : 0
+                let length = min(lastPartition.length, DirtyBuckets.maxRepeatDelay)
+                let backlog = now < lastPartition.ended + length ? length : 0
                 if let batch = transfer.batch {
                     _ = peers[index].outbox.acknowledge(batch)
                     let late = max(backlog, batch.oldest.map { now - Int64($0.milliseconds) } ?? 0)
-                    if late > 2_000 { peers[index].dirtyBuckets.scheduleRepeat(batch.buckets, delay: late, lag: lag, at: now) }
+                    if late > 2_000 {
+                        peers[index].dirtyBuckets.scheduleRepeat(batch.buckets, delay: late, lag: lag, at: now)
+                    }
                 } else {
                     peers[index].dirtyBuckets.acknowledge(at: now, lag: max(lag, backlog))
                 }
                 peers[index].transfer = nil
             } else if now >= transfer.timesOutAt {
-                if let batch = transfer.batch { peers[index].outbox.requeue(batch) } else { peers[index].dirtyBuckets.requeue(at: now) }
+                if let batch = transfer.batch {
+                    peers[index].outbox.requeue(batch)
+                } else {
+                    peers[index].dirtyBuckets.requeue(at: now)
+                }
                 peers[index].transfer = nil
             } else {
                 return
@@ -229,7 +286,9 @@ struct SimulatedRegion {
             next.buckets = buckets
         } else {
             let batch = peers[index].outbox.nextBatch()
-            if batch.isEmpty { return }
+            if batch.isEmpty {
+                return
+            }
             next.batch = batch
         }
         peers[index].transfer = next
@@ -240,17 +299,22 @@ struct SimulatedRegion {
     private mutating func arrive(_ transfer: Transfer) {
         if let batch = transfer.batch {
             for key in 0..<Self.keys where !batch.clears.isEmpty || batch.changes.contains(where: { $0.key.bytes == [UInt8(key)] }) {
-                (remoteEntries[key], removedAt[key]) = (nil, now)
+                remoteEntries[key] = nil
+                removedAt[key] = now
             }
         } else if let buckets = transfer.buckets {
             let dropped = Set(buckets.buckets)  // The set is never iterated, so its order cannot affect determinism.
-            for key in 0..<Self.keys where dropped.contains(BucketIndex(hash: hashes[key])) { remoteEntries[key] = nil }
+            for key in 0..<Self.keys where dropped.contains(BucketIndex(hash: hashes[key])) {
+                remoteEntries[key] = nil
+            }
         }
     }
 
     private mutating func read(_ key: Int) {
         if let copy = remoteEntries[key], copy.ends > now {
-            if copy.version < rows[key].last!.version { staleReads += 1 }
+            if copy.version < rows[key].last!.version {
+                staleReads += 1
+            }
             return
         }
         guard !loads.contains(where: { $0.key == key }), let row = rows[key].last(where: { $0.since <= now }) else { return }
@@ -266,5 +330,7 @@ struct SimulatedRegion {
 }
 
 extension SeededRandom {
-    fileprivate mutating func chance(_ share: Double) -> Bool { Double.random(in: 0..<1, using: &self) < share }
+    fileprivate mutating func chance(_ share: Double) -> Bool {
+        Double.random(in: 0..<1, using: &self) < share
+    }
 }

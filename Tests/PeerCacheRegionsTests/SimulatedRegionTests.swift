@@ -7,16 +7,21 @@ import Testing
 @Suite(.parallel) struct SimulatedRegionTests {
     private var seeds: [UInt64] {
         let requested = ProcessInfo.processInfo.environment["PEERCACHE_REGION_HISTORIES"].flatMap { UInt64($0) }
-        guard let requested else { return Seeds.sweep(1...300) }
+        guard let requested else {
+            return Seeds.sweep(1...300)
+        }
         return Seeds.chosen(1...requested)
     }
 
     /// Checks caches that replicate their values across regions.
     @Test func noRegionKeepsAnOlderValue() {
-        var followed = 0, conflicts = 0
+        var followed = 0
+        var conflicts = 0
         for seed in seeds {
             var regions = SimulatedValues(seed: seed)
-            if let problem = regions.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
+            if let problem = regions.run() {
+                Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)")
+            }
             followed += regions.replicatedCount
             conflicts += regions.conflicts
         }
@@ -24,10 +29,13 @@ import Testing
     }
 
     @Test func noValueStaysStale() {
-        var writes = 0, outdated = 0
+        var writes = 0
+        var outdated = 0
         for seed in seeds {
             var region = SimulatedRegion(seed: seed)
-            if let problem = region.run() { Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)") }
+            if let problem = region.run() {
+                Issue.record("\(problem). Replay: PEERCACHE_SEED=\(seed)")
+            }
             writes += region.writes
             outdated += region.staleReads
         }

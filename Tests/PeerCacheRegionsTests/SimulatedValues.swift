@@ -18,6 +18,7 @@ struct SimulatedValues {
         var version: Int?
         var stamp: UInt64
     }
+
     private struct Region {
         var clock: UInt64
         var entries: [CachedEntry]
@@ -27,15 +28,22 @@ struct SimulatedValues {
         var outboxes: [[Outbox]]
         var recent = [RecentReplicatedWrites(), RecentReplicatedWrites()]
     }
+
     private enum Request {
-        case drop(same: Int?), query(seen: UInt64), sendValue(seen: UInt64, version: Int)
+        case drop(same: Int?)
+        case query(seen: UInt64)
+        case sendValue(seen: UInt64, version: Int)
     }
+
     /// A change in transit. `region` and `peer` identify the sender, and `other` is the destination region.
     private struct Transfer {
-        let region: Int, peer: Int, other: Int
+        let region: Int
+        let peer: Int
+        let other: Int
         let change: Outbox.Change
         var key: Int { Int(change.key.bytes[0]) }
     }
+
     private enum Event {
         /// A request arrives. `answeredAt` is when its response arrives, or nil if the response is lost or too late.
         case arrives(Transfer, Request, after: RegionResponse, asks: Int, answeredAt: Int64?)
@@ -45,15 +53,19 @@ struct SimulatedValues {
         case loaded(region: Int, key: Int, version: Int, seen: UInt64)
     }
 
-    private static let keys = 3, timeout: Int64 = 2_000
+    private static let keys = 3
+    private static let timeout: Int64 = 2_000
     private var random: SeededRandom
     private var now: Int64 = 1_000_000
     private var events: [(at: Int64, event: Event)] = []
     private var regions: [Region]
     private var rows = [Int](repeating: 1, count: SimulatedValues.keys)
     private var writtenAt = [Int64](repeating: 0, count: SimulatedValues.keys)
-    private let lossRate: Double, maxDelay: Int64, movesKeys: Bool
-    private(set) var replicatedCount = 0, conflicts = 0
+    private let lossRate: Double
+    private let maxDelay: Int64
+    private let movesKeys: Bool
+    private(set) var replicatedCount = 0
+    private(set) var conflicts = 0
 
     init(seed: UInt64) {
         var random = SeededRandom(seed: seed)
@@ -61,8 +73,10 @@ struct SimulatedValues {
         regions = (0..<2).map { _ in
             let clock = UInt64.random(in: 1...1_000_000, using: &random)
             return Region(
-                clock: clock, entries: Array(repeating: CachedEntry(version: nil, stamp: clock), count: Self.keys),
-                outboxes: (0..<2).map { _ in (0..<2).map { _ in Outbox(bytesMax: 10_000) } })
+                clock: clock,
+                entries: Array(repeating: CachedEntry(version: nil, stamp: clock), count: Self.keys),
+                outboxes: (0..<2).map { _ in (0..<2).map { _ in Outbox(bytesMax: 10_000) } }
+            )
         }
         lossRate = Bool.random(using: &random) ? 0 : 0.1
         maxDelay = Bool.random(using: &random) ? 90 : 3_000
@@ -76,9 +90,16 @@ struct SimulatedValues {
         for _ in 0..<4 {
             for _ in 0..<Int.random(in: 1...12, using: &random) {
                 advance(Int64.random(in: 0...(Bool.random(using: &random) ? 100 : 1_500), using: &random))
-                let region = Int.random(in: regions.indices, using: &random), key = Int.random(in: 0..<Self.keys, using: &random)
-                if movesKeys, Int.random(in: 0..<10, using: &random) == 0 { move(key, in: region) }
-                if Int.random(in: 0..<3, using: &random) == 0 { read(key, in: region) } else { write(key, in: region) }
+                let region = Int.random(in: regions.indices, using: &random)
+                let key = Int.random(in: 0..<Self.keys, using: &random)
+                if movesKeys, Int.random(in: 0..<10, using: &random) == 0 {
+                    move(key, in: region)
+                }
+                if Int.random(in: 0..<3, using: &random) == 0 {
+                    read(key, in: region)
+                } else {
+                    write(key, in: region)
+                }
             }
             // Once writes stop, every cached value must be the latest, and a final uncontended write must reach both regions.
             advance(80_000)
@@ -109,17 +130,25 @@ struct SimulatedValues {
 
     private mutating func write(_ key: Int, in region: Int) {
         rows[key] += 1
-        if now - writtenAt[key] < 200 { conflicts += 1 }
+        if now - writtenAt[key] < 200 {
+            conflicts += 1
+        }
         writtenAt[key] = now
-        let stamp = makeStamp(region), peer = regions[region].owners[key]
+        let stamp = makeStamp(region)
+        let peer = regions[region].owners[key]
         regions[region].entries[key] = CachedEntry(version: rows[key], stamp: stamp)
         for other in regions.indices where other != region {
             regions[region].outboxes[peer][other].enqueue(
-                OwnedKey(cache: CacheIndex(0), bytes: [UInt8(key)]), hash: hash(key), Stamp(clock: stamp, origin: 1))
+                OwnedKey(cache: CacheIndex(0), bytes: [UInt8(key)]),
+                hash: hash(key),
+                Stamp(clock: stamp, origin: 1)
+            )
         }
     }
 
-    private func hash(_ key: Int) -> UInt64 { publicHash("\(key)") }
+    private func hash(_ key: Int) -> UInt64 {
+        publicHash("\(key)")
+    }
 
     private mutating func read(_ key: Int, in region: Int) {
         guard regions[region].entries[key].version == nil else { return }
@@ -130,12 +159,15 @@ struct SimulatedValues {
     private mutating func move(_ key: Int, in region: Int) {
         let old = regions[region].owners[key]
         regions[region].owners[key] = 1 - old
-        for peer in 0..<2 { regions[region].recent[peer].moved(Slot(hash: hash(key)), from: PeerID(high: 0, low: UInt64(old + 1))) }
+        for peer in 0..<2 {
+            regions[region].recent[peer].moved(Slot(hash: hash(key)), from: PeerID(high: 0, low: UInt64(old + 1)))
+        }
     }
 
     /// Models ``Regions/hasUnsentWrite(of:_:)``.
     private func mayHaveUnsentWrite(_ transfer: Transfer) -> Bool {
-        let region = regions[transfer.other], peer = region.owners[transfer.key]
+        let region = regions[transfer.other]
+        let peer = region.owners[transfer.key]
         return region.recent[peer].hasMoved(Slot(hash: transfer.change.hash))
             || region.outboxes[peer].contains { $0.covers(transfer.change.key) }
     }
@@ -145,12 +177,19 @@ struct SimulatedValues {
     private mutating func advance(_ time: Int64) {
         let end = now + time
         while now < end {
-            let next = events.map(\.at).min() ?? .max, isQuiet = regions.allSatisfy { $0.outboxes.allSatisfy { $0.allSatisfy(\.isEmpty) } }
+            let next = events.map(\.at).min() ?? .max
+            let isQuiet = regions.allSatisfy { $0.outboxes.allSatisfy { $0.allSatisfy(\.isEmpty) } }
             now = min(end, max(now + 1, min(next, now + (isQuiet ? 5_000 : 20))))
             let due = events.filter { $0.at <= now }.sorted { $0.at < $1.at }
             events.removeAll { $0.at <= now }
-            for (_, event) in due { handle(event) }
-            for region in regions.indices { for peer in 0..<2 { sendChanges(region, peer) } }
+            for (_, event) in due {
+                handle(event)
+            }
+            for region in regions.indices {
+                for peer in 0..<2 {
+                    sendChanges(region, peer)
+                }
+            }
         }
     }
 
@@ -164,28 +203,40 @@ struct SimulatedValues {
         }
     }
 
-    private mutating func delay() -> Int64 { Int64.random(in: 60...max(60, maxDelay), using: &random) }
+    private mutating func delay() -> Int64 {
+        Int64.random(in: 60...max(60, maxDelay), using: &random)
+    }
 
-    private mutating func isLost() -> Bool { Double.random(in: 0..<1, using: &random) < lossRate }
+    private mutating func isLost() -> Bool {
+        Double.random(in: 0..<1, using: &random) < lossRate
+    }
 
     private mutating func send(_ transfer: Transfer, _ request: Request, after before: RegionResponse = .none, asks: Int = 0) {
-        let arrivalTime = now + delay(), responseTime = arrivalTime + delay(), isDelivered = !isLost()
+        let arrivalTime = now + delay()
+        let responseTime = arrivalTime + delay()
+        let isDelivered = !isLost()
         let isAnswered = isDelivered && !isLost() && responseTime - now < Self.timeout
         if isDelivered {
             events.append(
-                (arrivalTime, .arrives(transfer, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil)))
+                (arrivalTime, .arrives(transfer, request, after: before, asks: asks, answeredAt: isAnswered ? responseTime : nil))
+            )
         }
-        if !isAnswered { events.append((now + Self.timeout, .answered(transfer, request, .none, after: before, asks: asks))) }
+        if !isAnswered {
+            events.append((now + Self.timeout, .answered(transfer, request, .none, after: before, asks: asks)))
+        }
     }
 
     private mutating func handle(_ event: Event) {
         switch event {
         case .arrives(let transfer, let request, let before, let asks, let answeredAt):
             let answer = handleRequest(transfer, request)
-            if let answeredAt { events.append((answeredAt, .answered(transfer, request, answer, after: before, asks: asks))) }
+            if let answeredAt {
+                events.append((answeredAt, .answered(transfer, request, answer, after: before, asks: asks)))
+            }
         case .answered(let transfer, let request, let answer, let before, let asks):
             handleResponse(transfer, request, answer, after: before, asks)
-        case .follows(let transfer, let answer, let asks): replicate(transfer, after: answer, asks)
+        case .follows(let transfer, let answer, let asks):
+            replicate(transfer, after: answer, asks)
         case .loaded(let region, let key, let version, let seen):
             guard regions[region].entries[key].stamp == seen else { return }
             regions[region].entries[key] = CachedEntry(version: version, stamp: makeStamp(region))
@@ -194,14 +245,23 @@ struct SimulatedValues {
 
     /// Models ``RegionServer``.
     private mutating func handleRequest(_ transfer: Transfer, _ request: Request) -> RegionResponse {
-        let copy = regions[transfer.other].entries[transfer.key], wasWritten = mayHaveUnsentWrite(transfer)
+        let copy = regions[transfer.other].entries[transfer.key]
+        let wasWritten = mayHaveUnsentWrite(transfer)
         var content: Int?
         switch request {
-        case .drop(let same): if let same, copy.version == same { return answer(copy.stamp, wasWritten) }
-        case .query(let seen): return copy.stamp == seen ? answer(seen, wasWritten) : .stampChanged
+        case .drop(let same):
+            if let same, copy.version == same {
+                return answer(copy.stamp, wasWritten)
+            }
+        case .query(let seen):
+            return copy.stamp == seen ? answer(seen, wasWritten) : .stampChanged
         case .sendValue(let seen, let version):
-            if copy.stamp != seen { return .stampChanged }
-            if wasWritten { return answer(seen, true) }
+            if copy.stamp != seen {
+                return .stampChanged
+            }
+            if wasWritten {
+                return answer(seen, true)
+            }
             content = version
             replicatedCount += 1
         }
@@ -217,25 +277,37 @@ struct SimulatedValues {
 
     /// Models the response handling in ``RegionLink``.
     private mutating func handleResponse(
-        _ transfer: Transfer, _ request: Request, _ answer: RegionResponse, after before: RegionResponse, _ asks: Int
+        _ transfer: Transfer,
+        _ request: Request,
+        _ answer: RegionResponse,
+        after before: RegionResponse,
+        _ asks: Int
     ) {
         if case .drop = request {
             let batch = Outbox.Batch(changes: [transfer.change])
-            if answer == .none { return regions[transfer.region].outboxes[transfer.peer][transfer.other].requeue(batch) }
+            if answer == .none {
+                return regions[transfer.region].outboxes[transfer.peer][transfer.other].requeue(batch)
+            }
             _ = regions[transfer.region].outboxes[transfer.peer][transfer.other].acknowledge(batch)
         }
-        if case .sendValue = request, case .done = answer { return }
+        if case .sendValue = request, case .done = answer {
+            return
+        }
         events.append((now + (answer.needsDelay ? 1_000 : 0), .follows(transfer, answer == .none ? before : answer, asks: asks + 1)))
     }
 
     private mutating func replicate(_ transfer: Transfer, after answer: RegionResponse, _ asks: Int) {
-        let region = regions[transfer.region], copy = region.entries[transfer.key]
+        let region = regions[transfer.region]
+        let copy = region.entries[transfer.key]
         let isStored = region.owners[transfer.key] == transfer.peer && copy.version != nil && copy.stamp == transfer.change.stamp.clock
         guard asks < 40 else { return }
         switch answer.next(hasValue: isStored) {
-        case .sendValue(let seen): send(transfer, .sendValue(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
-        case .retry(let seen): send(transfer, .query(seen: seen.clock), after: answer, asks: asks)
-        case .stop: break
+        case .sendValue(let seen):
+            send(transfer, .sendValue(seen: seen.clock, version: copy.version ?? 0), after: answer, asks: asks)
+        case .retry(let seen):
+            send(transfer, .query(seen: seen.clock), after: answer, asks: asks)
+        case .stop:
+            break
         }
     }
 }

@@ -10,15 +10,24 @@ private struct Article: Codable, Sendable, Hashable {
     var revision: UInt64 = 1
 }
 
-private struct ArticleID: RawRepresentable, CacheKey { var rawValue: Int }
+private struct ArticleID: RawRepresentable, CacheKey {
+    var rawValue: Int
+}
 
-private enum Language: String, CacheKey, CaseIterable { case english, french }
+private enum Language: String, CacheKey, CaseIterable {
+    case english
+    case french
+}
 
 /// A key type with a custom byte representation.
 private struct Tile: CacheKey {
-    var x: UInt8, y: UInt8
+    var x: UInt8
+    var y: UInt8
 
-    init(x: UInt8, y: UInt8) { (self.x, self.y) = (x, y) }
+    init(x: UInt8, y: UInt8) {
+        self.x = x
+        self.y = y
+    }
 
     func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         try [x, y].withUnsafeBytes { try body($0) }
@@ -43,9 +52,12 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
     @Test func readsAndWritesAreSharedBetweenPeers() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("names", key: Int.self, value: String.self) { $0 < 100 ? "name \($0)" : nil } }
-            let (local, remote) = (caches[0], caches[1])
+            let local = caches[0]
+            let remote = caches[1]
             #expect(local.name == "names")
-            for cache in caches { #expect(try await cache.get(1) == "name 1") }
+            for cache in caches {
+                #expect(try await cache.get(1) == "name 1")
+            }
             #expect(try await local.get(100) == nil)
             #expect(local.peek(1) == "name 1")
             try await local.set(1, "changed")
@@ -75,7 +87,9 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
     @Test func allKeyAndValueTypesRoundTrip() async throws {
         try await withPeers(2) { peers in
             func check<Key: CacheKey, Value: Sendable & Equatable>(
-                _ key: Key, _ value: Value, _ make: (CachePeer) -> Cache<Key, Value>
+                _ key: Key,
+                _ value: Value,
+                _ make: (CachePeer) -> Cache<Key, Value>
             ) async throws {
                 let caches = peers.map(make)
                 try await caches[0].set(key, value)
@@ -93,11 +107,16 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
             }
             let pairs = ValueCodec<[Int32]>(name: "pairs of numbers") { numbers in
                 var buffer = ByteBuffer()
-                for number in numbers { buffer.writeInteger(number) }
+                for number in numbers {
+                    buffer.writeInteger(number)
+                }
                 return buffer
             } decode: { buffer in
-                var buffer = buffer, numbers: [Int32] = []
-                while let number = buffer.readInteger(as: Int32.self) { numbers.append(number) }
+                var buffer = buffer
+                var numbers: [Int32] = []
+                while let number = buffer.readInteger(as: Int32.self) {
+                    numbers.append(number)
+                }
                 return numbers
             }
             try await check(1, [3, 4]) { $0.cache("pairs", key: Int.self, value: [Int32].self, codec: pairs) }
@@ -110,7 +129,12 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         try await withPeers(2) { peers in
             let caches = peers.map { peer in
                 peer.cache(
-                    "versioned", key: Int.self, value: Article.self, codec: .json.versioned { $0.revision }, options: .init(nearFor: .zero))
+                    "versioned",
+                    key: Int.self,
+                    value: Article.self,
+                    codec: .json.versioned { $0.revision },
+                    options: .init(nearFor: .zero)
+                )
             }
             try await caches[0].set(1, Article(id: 1, title: "new", revision: 5))
             try await caches[1].set(1, Article(id: 1, title: "late", revision: 4))
@@ -125,7 +149,9 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         try await withPeers(3, configure: { $0.minimumPeers = 2 }) { peers in
             var options = CacheOptions()
             options.ttl = .seconds(600)
-            (options.copies, options.readFrom, options.ackedBy) = (3, 2, 2)
+            options.copies = 3
+            options.readFrom = 2
+            options.ackedBy = 2
             options.nearFor = nil
             options.nearSampling = 0
             options.memoryMax = .megabytes(2)
@@ -136,16 +162,22 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
             }
             for number in 0..<10 {
                 try await caches[number % 3].set("shoes", number)
-                for cache in caches { #expect(try await cache.get("shoes") == number) }
+                for cache in caches {
+                    #expect(try await cache.get("shoes") == number)
+                }
             }
             try await caches[0].remove("shoes")
-            for cache in caches { #expect(try await cache.get("shoes") == nil) }
+            for cache in caches {
+                #expect(try await cache.get("shoes") == nil)
+            }
         }
     }
 
     /// A key's bytes determine its owner, so peers of different versions must encode keys identically.
     @Test func keyEncodingIsUnchanged() throws {
-        func bytes(_ key: some CacheKey) -> [UInt8] { key.withKeyBytes { Array($0) } }
+        func bytes(_ key: some CacheKey) -> [UInt8] {
+            key.withKeyBytes { Array($0) }
+        }
         #expect(bytes("é") == [0xC3, 0xA9] && bytes([UInt8]([9, 0])) == [9, 0])
         #expect(bytes(258) == [0, 0, 0, 0, 0, 0, 1, 2] && bytes(-1) == bytes(UInt64.max))
         #expect(bytes(try #require(UUID(uuidString: "00010203-0405-0607-0809-0A0B0C0D0E0F"))) == Array(0...15))

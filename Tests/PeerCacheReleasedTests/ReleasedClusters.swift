@@ -6,19 +6,24 @@ import Testing
 // default arguments and switches without `default`. They must keep compiling and passing unmodified. Change them only to add missing
 // coverage.
 
-struct TimeoutError: Error { var what: String }
+struct TimeoutError: Error {
+    var what: String
+}
 
 func eventually(_ what: String, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(60)
     while ContinuousClock.now < deadline {
-        if try await condition() { return }
+        if try await condition() {
+            return
+        }
         try await Task.sleep(for: .milliseconds(5))
     }
     throw TimeoutError(what: what)
 }
 
 func shopConfiguration(
-    seeds: [String] = [], _ configure: (inout CachePeerConfiguration) -> Void = { _ in }
+    seeds: [String] = [],
+    _ configure: (inout CachePeerConfiguration) -> Void = { _ in }
 ) -> CachePeerConfiguration {
     var configuration = CachePeerConfiguration(cluster: "released")
     configuration.bind = .init(host: "127.0.0.1", port: 0)
@@ -34,7 +39,9 @@ func shopConfiguration(
 
 /// Runs peers in this process until `body` returns. Each peer uses the earlier ones as seeds.
 func withPeers(
-    _ count: Int, configure: (inout CachePeerConfiguration) -> Void = { _ in }, _ body: ([CachePeer]) async throws -> Void
+    _ count: Int,
+    configure: (inout CachePeerConfiguration) -> Void = { _ in },
+    _ body: ([CachePeer]) async throws -> Void
 ) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in
         defer { group.cancelAll() }

@@ -8,12 +8,18 @@ import PeerCacheTestTraits
 
 private struct ServiceRegistry: PeerDiscovery {
     var addresses: [String]
-    func peers() async throws -> [String] { addresses }
+
+    func peers() async throws -> [String] {
+        addresses
+    }
 }
 
 private actor ChangingRegistry: PeerDiscovery {
     var addresses: [String] = []
-    func peers() -> [String] { addresses }
+
+    func peers() -> [String] {
+        addresses
+    }
 }
 
 extension CachePeerConfiguration {
@@ -106,8 +112,10 @@ extension CachePeerConfiguration {
         for choice in [CacheOptions.AcrossRegions.removals, .values, .nothing] {
             let isReplicated =
                 switch choice {
-                case .removals, .values: true
-                case .nothing: false
+                case .removals, .values:
+                    true
+                case .nothing:
+                    false
                 }
             #expect(isReplicated == (choice != .nothing))
         }
@@ -117,14 +125,19 @@ extension CachePeerConfiguration {
         for role in [CachePeerConfiguration.Role.peer, .observer] {
             let needsPeers =
                 switch role {
-                case .peer: false
-                case .observer: true
+                case .peer:
+                    false
+                case .observer:
+                    true
                 }
             _ = try CachePeer(
                 configuration: .small("shop") {
                     $0.role = role
-                    if needsPeers { $0.discovery = .peers(["127.0.0.1:7600"]) }
-                })
+                    if needsPeers {
+                        $0.discovery = .peers(["127.0.0.1:7600"])
+                    }
+                }
+            )
         }
         let small = CachePeerConfiguration.ByteCount.megabytes(1)
         #expect(small == .bytes(1 << 20) && small.bytes == 1 << 20 && small != .gigabytes(1))

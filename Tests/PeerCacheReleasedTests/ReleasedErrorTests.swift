@@ -11,12 +11,18 @@ import PeerCacheTestTraits
     private func advice(_ error: any Error) -> String {
         guard let error = error as? PeerCacheError else { return "own" }
         return switch error.code {
-        case .overloaded, .peerUnreachable, .quorumUnavailable, .notRunning, .shuttingDown: "retry"
-        case .indeterminate: "write again"
-        case .loadFailed, .loadTimedOut: "data source"
-        case .keyTooLong, .valueTooLarge, .encodingFailed, .incompatibleCache, .invalidConfiguration: "programming"
-        case .alreadyRunning, .addressUnavailable, .duplicateIdentity: "start"
-        default: "unknown"
+        case .overloaded, .peerUnreachable, .quorumUnavailable, .notRunning, .shuttingDown:
+            "retry"
+        case .indeterminate:
+            "write again"
+        case .loadFailed, .loadTimedOut:
+            "data source"
+        case .keyTooLong, .valueTooLarge, .encodingFailed, .incompatibleCache, .invalidConfiguration:
+            "programming"
+        case .alreadyRunning, .addressUnavailable, .duplicateIdentity:
+            "start"
+        default:
+            "unknown"
         }
     }
 
@@ -33,7 +39,8 @@ import PeerCacheTestTraits
                 "incompatibleCache",
                 "loadFailed", "loadTimedOut", "encodingFailed", "overloaded", "indeterminate", "quorumUnavailable", "peerUnreachable",
                 "duplicateIdentity", "shuttingDown",
-            ])
+            ]
+        )
         #expect(Set(codes).count == codes.count)
     }
 
@@ -50,7 +57,9 @@ import PeerCacheTestTraits
         try await withPeers(1, configure: { $0.limits.valueBytesMax = 1000 }) { peers in
             let peer = peers[0]
             let texts = peer.cache("texts", key: String.self, value: String.self, options: .init(loadTimeout: .milliseconds(50))) { key in
-                if key == "slow" { try await Task.sleep(for: .seconds(60)) }
+                if key == "slow" {
+                    try await Task.sleep(for: .seconds(60))
+                }
                 throw NoDatabase()
             }
             await expect("own", nil) { _ = try await texts.get("any") }
@@ -65,7 +74,9 @@ import PeerCacheTestTraits
             }
             await expect("start", .alreadyRunning) { try await peer.run() }
             let refusing = ValueCodec<Int>(name: "refuses", encode: { _ in throw NoDatabase() }, decode: { _ in 0 })
-            do { try await peer.cache("refused", key: Int.self, value: Int.self, codec: refusing).set(1, 1) } catch let error
+            do {
+                try await peer.cache("refused", key: Int.self, value: Int.self, codec: refusing).set(1, 1)
+            } catch let error
                 as PeerCacheError
             {
                 #expect(error.code == .encodingFailed && error.underlying is NoDatabase && error.line > 0 && !error.file.isEmpty)

@@ -8,11 +8,15 @@ import PeerCacheTestTraits
     @Test func invalidateRemovesKeysAndTags() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { "row \($0)" } }
-            for key in 0..<5 { try await caches[0].set(key, "old", tags: ["tag \(key)"]) }
+            for key in 0..<5 {
+                try await caches[0].set(key, "old", tags: ["tag \(key)"])
+            }
             await caches[1].invalidate(0)
             await caches[1].invalidate([1, 2])
             await caches[1].invalidate(tagged: "tag 3")
-            for key in 0..<4 { #expect(try await caches[0].getIfPresent(key) == nil) }
+            for key in 0..<4 {
+                #expect(try await caches[0].getIfPresent(key) == nil)
+            }
             #expect(try await caches[0].getIfPresent(4) == "old")
             #expect(try await caches[0].get(0) == "row 0")
         }
@@ -29,7 +33,8 @@ import PeerCacheTestTraits
     }
 
     @Test func explainReportsTheLastEvent() async throws {
-        let peer = try CachePeer.alone(), cache = peer.cache("texts", key: Int.self, value: String.self)
+        let peer = try CachePeer.alone()
+        let cache = peer.cache("texts", key: Int.self, value: String.self)
         try await cache.set(1, "one")
         try await cache.remove(1)
         let event: KeyEvent = try #require(try await cache.explain(1).lastEvent)
@@ -42,13 +47,20 @@ import PeerCacheTestTraits
         for reason in MissReason.allCases {
             let name =
                 switch reason {
-                case .neverHeld: "never_held"
-                case .expired: "expired"
-                case .evicted: "evicted"
-                case .removed: "removed"
-                case .removedByTag: "removed_by_tag"
-                case .undecodable: "undecodable"
-                case .ownerLost: "owner_lost"
+                case .neverHeld:
+                    "never_held"
+                case .expired:
+                    "expired"
+                case .evicted:
+                    "evicted"
+                case .removed:
+                    "removed"
+                case .removedByTag:
+                    "removed_by_tag"
+                case .undecodable:
+                    "undecodable"
+                case .ownerLost:
+                    "owner_lost"
                 }
             #expect(reason.rawValue == name)
         }

@@ -28,21 +28,31 @@ private struct Row: Codable, Sendable, Equatable {
     }
 
     @Test func loadedControlsTTLTagsAndStorage() async throws {
-        let clock = ManualClock(), calls = Mutex(0), peer = try CachePeer.alone(clock: clock)
+        let clock = ManualClock()
+        let calls = Mutex(0)
+        let peer = try CachePeer.alone(clock: clock)
         let pages = peer.cache("pages", key: String.self, value: String.self, codec: .utf8, options: .init(ttl: .seconds(600))) {
             (path: String, old: String?) -> Loaded<String> in
             calls.withLock { $0 += 1 }
-            if path == "/gone" { return Loaded(nil, ttl: .seconds(30)) }
+            if path == "/gone" {
+                return Loaded(nil, ttl: .seconds(30))
+            }
             return Loaded(old ?? path, ttl: .seconds(10), tags: ["site", path], isStored: path != "/mine")
         }
-        for _ in 0..<2 { #expect(try await pages.get("/a") == "/a") }
-        for _ in 0..<2 { #expect(try await pages.get("/gone") == nil) }
+        for _ in 0..<2 {
+            #expect(try await pages.get("/a") == "/a")
+        }
+        for _ in 0..<2 {
+            #expect(try await pages.get("/gone") == nil)
+        }
         #expect(calls.withLock(\.self) == 2)
         clock.advance(by: .seconds(10))
         #expect(try await pages.get("/a") == "/a")
         try await pages.removeAll(tagged: "/a")
         #expect(try await pages.get("/a") == "/a")
-        for _ in 0..<2 { #expect(try await pages.get("/mine") == "/mine") }
+        for _ in 0..<2 {
+            #expect(try await pages.get("/mine") == "/mine")
+        }
         #expect(calls.withLock(\.self) == 6)
         // A batch loader takes many keys in one call. Keys that it omits have no value.
         let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8, batch: 100) { keys in
@@ -78,10 +88,13 @@ private struct Row: Codable, Sendable, Equatable {
     @Test func keysOmitsValuesRemovedByTag() async throws {
         try await withPeers(2) { peers in
             let caches = peers.map { $0.cache("texts", key: Int.self, value: String.self) }
-            for key in 0..<30 { try await caches[key % 2].set(key, "text", ttl: .seconds(60), tags: ["\(key % 3)", "all"]) }
+            for key in 0..<30 {
+                try await caches[key % 2].set(key, "text", ttl: .seconds(60), tags: ["\(key % 3)", "all"])
+            }
             try await caches[0].removeAll(tagged: "1")
             #expect(try await caches[1].getMany(0..<30).count == 20)
-            var found: Set<Int> = [], cursor: Int? = 0
+            var found: Set<Int> = []
+            var cursor: Int? = 0
             while let from = cursor {
                 let page = try await caches[1].keys(from: from)
                 found.formUnion(page.keys)

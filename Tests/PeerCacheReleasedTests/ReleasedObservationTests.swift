@@ -10,27 +10,45 @@ extension PeerEvent {
     /// Describes the event. The switch has no `default`, so a new case would break programs like this one.
     fileprivate var line: String {
         switch self {
-        case .joined(let member): "joined \(member.name) \(member.zone) \(member.id) \(member.address)"
-        case .suspected(let id): "suspected \(id)"
-        case .refuted(id: let id): "refuted \(id)"
-        case .updated(let member): "updated \(member)"
-        case .leaving(let id): "leaving \(id)"
-        case .left(let id): "left \(id)"
+        case .joined(let member):
+            "joined \(member.name) \(member.zone) \(member.id) \(member.address)"
+        case .suspected(let id):
+            "suspected \(id)"
+        case .refuted(id: let id):
+            "refuted \(id)"
+        case .updated(let member):
+            "updated \(member)"
+        case .leaving(let id):
+            "leaving \(id)"
+        case .left(let id):
+            "left \(id)"
         case .dead(let id, let cause):
             switch cause {
-            case .silent: "silent \(id)"
-            case .crashed: "crashed \(id)"
-            case .replaced: "replaced \(id)"
+            case .silent:
+                "silent \(id)"
+            case .crashed:
+                "crashed \(id)"
+            case .replaced:
+                "replaced \(id)"
             }
-        case .placementChanged(let digest): "placement \(digest)"
-        case .returned: "returned"
-        case .addressUnreachable(let address): "unreachable \(address)"
-        case .addressConflict(let id, let other): "conflict \(id) \(other)"
-        case .isolated: "isolated"
-        case .foreignPeer(let address, let reason): "foreign \(address): \(reason)"
-        case .clockSkew(let address): "clock \(address)"
-        case .duplicateIdentity(let old, let new): "duplicate \(old) \(new)"
-        case .snapshot(let members): "snapshot \(members.map(\.id))"
+        case .placementChanged(let digest):
+            "placement \(digest)"
+        case .returned:
+            "returned"
+        case .addressUnreachable(let address):
+            "unreachable \(address)"
+        case .addressConflict(let id, let other):
+            "conflict \(id) \(other)"
+        case .isolated:
+            "isolated"
+        case .foreignPeer(let address, let reason):
+            "foreign \(address): \(reason)"
+        case .clockSkew(let address):
+            "clock \(address)"
+        case .duplicateIdentity(let old, let new):
+            "duplicate \(old) \(new)"
+        case .snapshot(let members):
+            "snapshot \(members.map(\.id))"
         }
     }
 }
@@ -52,10 +70,14 @@ extension PeerEvent {
             for await event in events {
                 lines.append(event.line)
                 if case .joined = event {
-                    while !second.readiness.isReady { try await Task.sleep(for: .milliseconds(5)) }
+                    while !second.readiness.isReady {
+                        try await Task.sleep(for: .milliseconds(5))
+                    }
                     await group.triggerGracefulShutdown()
                 }
-                if case .left(second.id) = event { break }
+                if case .left(second.id) = event {
+                    break
+                }
             }
             try await run
             #expect(lines.contains { $0.hasPrefix("joined shop-2  \(second.id) 127.0.0.1:") } && lines.contains("leaving \(second.id)"))
@@ -73,17 +95,21 @@ extension PeerEvent {
             try await eventually("all slots have settled") {
                 peers.allSatisfy { $0.readiness.isReady && $0.snapshot().slotsUnsettled + $0.snapshot().slotsOwed == 0 }
             }
-            for _ in 0..<2 { #expect(try await cache.getMany(0..<20).count == 20) }
+            for _ in 0..<2 {
+                #expect(try await cache.getMany(0..<20).count == 20)
+            }
             try await cache.set(1, "set")
             try await cache.remove(2)
             let peer = peers[0].snapshot()
             #expect(peer.id == peers[0].id && peer.cluster == "released" && peer.memberCount == 2 && peer.placementDigest != 0)
             #expect(
-                peer.members.map(\.id) == peers.map(\.id).sorted() && peer.members.allSatisfy { $0.status == "alive" && $0.name.isEmpty })
+                peer.members.map(\.id) == peers.map(\.id).sorted() && peer.members.allSatisfy { $0.status == "alive" && $0.name.isEmpty }
+            )
             #expect(peer.members.reduce(0) { $0 + $1.ownedSlots } == 16_384 && peer.members.contains { $0.address == peers[0].address })
             #expect(peer.entries > 0 && peer.storeBytes > 0 && peer.storeBytes <= peer.storeBytesMax && peer.nearEntries > 0)
             #expect(
-                [peer.evictions, peer.expiries, peer.invalidationGaps, peer.sharersDisplaced, peer.journalOverflows] == [0, 0, 0, 0, 0])
+                [peer.evictions, peer.expiries, peer.invalidationGaps, peer.sharersDisplaced, peer.journalOverflows] == [0, 0, 0, 0, 0]
+            )
             #expect(peer.invalidationsSent + peer.invalidationsReceived < 10 && peer.journalEntries < 10 && peer.peerErrors == 0)
             #expect(peer.slotsUnsettled + peer.slotsOwed + peer.slotsDirty + peer.slotsSilent == 0 && peer.loadersRunning == 0)
             #expect(peer.peerRequests > 0 && peer.regions == [] && peers[0].adminAddress == nil)
@@ -103,8 +129,10 @@ extension PeerEvent {
             #expect(0...60_000 ~= key.ttlLeftMilliseconds ?? -1 && key.description.hasPrefix("slot \(key.slot), owner "))
             let source =
                 switch key.lastRead {
-                case .near, .absent, .fallback, nil: "unexpected"
-                case .own, .peer, .loaded: "expected"
+                case .near, .absent, .fallback, nil:
+                    "unexpected"
+                case .own, .peer, .loaded:
+                    "expected"
                 }
             #expect(source == "expected" && ReadSource.loaded.rawValue == "loaded")
             let readiness: PeerReadiness = peers[0].readiness
@@ -156,7 +184,9 @@ extension PeerEvent {
             invalidation_gaps_total sharers_displaced_total journal_overflows_total journal_replays_total clock_skews_total
             buckets_repaired_total entries_shipped_total warm_hits_total pulled_bytes_total write_backs_total
             """
-        for name in released.split(whereSeparator: \.isWhitespace) { #expect(names.contains("peercache_\(name)")) }
+        for name in released.split(whereSeparator: \.isWhitespace) {
+            #expect(names.contains("peercache_\(name)"))
+        }
         #expect(Set(metrics.counters.flatMap(\.dimensions).map(\.0)).isSuperset(of: ["cluster", "cache", "served"]))
     }
 }

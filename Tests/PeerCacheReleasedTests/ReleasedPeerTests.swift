@@ -6,7 +6,9 @@ import PeerCacheTestTraits
 private actor PriceTable {
     private(set) var price = 1
 
-    func raisePrice() { price += 1 }
+    func raisePrice() {
+        price += 1
+    }
 }
 
 /// Checks the released API for running without a `ServiceGroup`, reading settings from the environment, and `Everywhere` values.
@@ -62,11 +64,16 @@ private actor PriceTable {
         for advice in CachePeerConfiguration.Advice.allCases {
             let name =
                 switch advice {
-                case .uselessCache: "uselessCache"
-                case .softTimeout: "softTimeout"
-                case .moreMemory: "moreMemory"
-                case .oneZone: "oneZone"
-                case .shortSecret: "shortSecret"
+                case .uselessCache:
+                    "uselessCache"
+                case .softTimeout:
+                    "softTimeout"
+                case .moreMemory:
+                    "moreMemory"
+                case .oneZone:
+                    "oneZone"
+                case .shortSecret:
+                    "shortSecret"
                 }
             #expect(advice.rawValue == name)
             configuration.silencedAdvice.insert(advice)

@@ -14,10 +14,18 @@ import PeerCacheTestTraits
 private struct OurStore: TierStore {
     let memory = MemoryTierStore()
 
-    func connect() async throws -> String { try await memory.connect() }
-    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { try await memory.read(keys) }
+    func connect() async throws -> String {
+        try await memory.connect()
+    }
+
+    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+        try await memory.read(keys)
+    }
+
     func write(_ entries: [TierEntry]) async throws -> [Bool] {
-        for entry in entries where entry.lifetime != nil { #expect(entry.version == TierEntry.version(of: entry.value)) }
+        for entry in entries where entry.lifetime != nil {
+            #expect(entry.version == TierEntry.version(of: entry.value))
+        }
         return try await memory.write(entries)
     }
 }
@@ -27,11 +35,16 @@ private struct OurStore: TierStore {
     /// Uses a test cluster as an application's tests would, to check what a deploy does to its values.
     @Test func testClusterSupportsJoinStopAndClockAdvance() async throws {
         let values = try await withTestCluster(
-            2, configure: { $0.memory = .megabytes(8) },
+            2,
+            configure: { $0.memory = .megabytes(8) },
             prepare: { _ = $0.cache("c", key: Int.self, value: String.self) }
         ) { (cluster: TestCluster) -> [Int: String] in
-            func cache(_ peer: CachePeer) -> Cache<Int, String> { peer.cache("c", key: Int.self, value: String.self) }
-            for key in 0..<50 { try await cache(cluster.peers[0]).set(key, "value", ttl: .seconds(key < 10 ? 60 : 6_000)) }
+            func cache(_ peer: CachePeer) -> Cache<Int, String> {
+                peer.cache("c", key: Int.self, value: String.self)
+            }
+            for key in 0..<50 {
+                try await cache(cluster.peers[0]).set(key, "value", ttl: .seconds(key < 10 ? 60 : 6_000))
+            }
             let third = try await cluster.join()
             try await cluster.stop(cluster.peers[0])
             try await cluster.settle()
@@ -52,22 +65,29 @@ private struct OurStore: TierStore {
         for round in 0..<2 {
             try await withPeers(1, configure: { $0.tier = .store(store, keepFor: .seconds(3_600), timeout: .seconds(5)) }) { peers in
                 let cache = peers[0].cache("kept", key: Int.self, value: String.self, options: .init(tier: true))
-                if round == 0 { try await cache.set(1, "kept") }
+                if round == 0 {
+                    try await cache.set(1, "kept")
+                }
                 #expect(try await cache.get(1) == "kept")
             }
         }
         #expect(store.memory.count > 0)
         _ = TierStoreProblem.self
         _ = try CachePeer(
-            configuration: shopConfiguration { $0.tier = .redis("redis://user:password@127.0.0.1:6379/0", keepFor: .seconds(60)) })
+            configuration: shopConfiguration { $0.tier = .redis("redis://user:password@127.0.0.1:6379/0", keepFor: .seconds(60)) }
+        )
     }
 
     @Test func redisClientsShareTypedCaches() async throws {
         try await withPeers(1) { peers in
             let port = try RedisPort(
-                peers[0], host: "127.0.0.1", port: 0, password: nil,
+                peers[0],
+                host: "127.0.0.1",
+                port: 0,
+                password: nil,
                 databases: ["texts", .init(cache: "other", options: .init(copies: 1))],
-                connectionsMax: 10)
+                connectionsMax: 10
+            )
             #expect(RedisPort.Database.standard.map(\.cache).first == "redis-0" && port.address == nil)
             let service: any Service = port
             try await withThrowingTaskGroup(of: Void.self) { group in

@@ -31,9 +31,13 @@ actor ReleasedTierData: TierStore {
 
     private var records = ReleasedTierData.initialRecords
 
-    func connect() -> String { Self.datasetID }
+    func connect() -> String {
+        Self.datasetID
+    }
 
-    func read(_ keys: [[UInt8]]) -> [[UInt8]?] { keys.map { records[$0] } }
+    func read(_ keys: [[UInt8]]) -> [[UInt8]?] {
+        keys.map { records[$0] }
+    }
 
     func write(_ entries: [TierEntry]) -> [Bool] {
         entries.map { entry in
@@ -45,9 +49,13 @@ actor ReleasedTierData: TierStore {
         }
     }
 
-    private static func key(_ name: String) -> [UInt8] { Array("peercache:1:released:\(name)".utf8) }
+    private static func key(_ name: String) -> [UInt8] {
+        Array("peercache:1:released:\(name)".utf8)
+    }
 
-    private static func record(_ header: String, _ payload: String) -> [UInt8] { bytes(hex: header) + Array(payload.utf8) }
+    private static func record(_ header: String, _ payload: String) -> [UInt8] {
+        bytes(hex: header) + Array(payload.utf8)
+    }
 
     private static func bytes(hex: String) -> [UInt8] {
         let digits = hex.compactMap(\.hexDigitValue)

@@ -8,7 +8,9 @@ import PeerCacheTestTraits
     /// Applications place their own data with the ring, so its results must never change.
     @Test func hashRingPlacementIsUnchanged() {
         var ring = HashRing()
-        for number in 1...5 { ring.add("node-\(number)") }
+        for number in 1...5 {
+            ring.add("node-\(number)")
+        }
         ring.add("node-5", weight: 3)
         ring.add("gone")
         ring.remove("gone")

@@ -18,7 +18,8 @@ import Testing
     }
 
     @Test func tracesMatchGoldenFile() throws {
-        let seeds = Seeds.chosen(1...64), traces = seeds.map(trace)
+        let seeds = Seeds.chosen(1...64)
+        let traces = seeds.map(trace)
         if ProcessInfo.processInfo.environment["PEERCACHE_GOLDEN"] == "write", seeds.count == 64 {
             let lines = traces.map { "    0x" + String($0, radix: 16) + "," }
             let text = "/// Written by `GoldenTraceTests`: the trace of seed 1, 2 …\nlet goldenTraces: [UInt64] = [\n"

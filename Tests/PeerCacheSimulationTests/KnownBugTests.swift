@@ -11,7 +11,9 @@ import Testing
     private let second = KnownBugTests.second
 
     private func cluster(
-        _ peers: Int, lossPercent: UInt32 = 0, configuration: GossipConfiguration = GossipConfiguration()
+        _ peers: Int,
+        lossPercent: UInt32 = 0,
+        configuration: GossipConfiguration = GossipConfiguration()
     ) -> SimulatedCluster {
         var scenario = Scenario(peers: peers)
         scenario.quality = LinkQuality(lossPercent: lossPercent)
@@ -37,10 +39,15 @@ import Testing
 
     @Test("two members that advertise the same address both stay and keep their data") func membersWithSameAddressBothStay() throws {
         let cluster = cluster(4)
-        var refuted = 0, conflicts = 0
+        var refuted = 0
+        var conflicts = 0
         cluster.onEvent = { _, event in
-            if event == .selfRefuted { refuted += 1 }
-            if case .addressConflict = event { conflicts += 1 }
+            if event == .selfRefuted {
+                refuted += 1
+            }
+            if case .addressConflict = event {
+                conflicts += 1
+            }
         }
         let number = try #require(cluster.start(seat: 4, advertised: SimulatedCluster.address(0)))
         cluster.advance(by: 300 * second)
@@ -70,7 +77,9 @@ import Testing
 
     @Test("grafana/mimir#6187, grafana/loki#10172: reused addresses do not merge two clusters") func reusedAddressesDoNotMergeClusters() {
         let cluster = cluster(4)
-        for seat in 6..<9 { cluster.apply(.startUnknownPeer(seat)) }
+        for seat in 6..<9 {
+            cluster.apply(.startUnknownPeer(seat))
+        }
         cluster.advance(by: 20 * second)
         cluster.apply(.crash(1))
         cluster.apply(.startUnknownPeer(1))
@@ -118,7 +127,9 @@ import Testing
             cluster.advance(by: 1_500_000_000)
         }
         cluster.advance(by: 60 * second)
-        for number in cluster.present { #expect(cluster.view(number).members.count <= 4 + 16) }
+        for number in cluster.present {
+            #expect(cluster.view(number).members.count <= 4 + 16)
+        }
         expectAgreement(cluster, within: 30, "four peers")
     }
 
@@ -128,7 +139,8 @@ import Testing
             cluster.apply(.partition([[0, 1, 2]], for: 60 * second))
             cluster.advance(by: 120 * second)
         }
-        let dead = cluster.counts.dead, suspected = cluster.counts.suspected
+        let dead = cluster.counts.dead
+        let suspected = cluster.counts.suspected
         cluster.advance(by: 300 * second)
         #expect(cluster.counts.dead == dead && cluster.counts.suspected == suspected)
         #expect(cluster.view(0).members.allSatisfy { $0.record.incarnation <= 16 })
@@ -144,7 +156,9 @@ import Testing
         cluster.apply(.crash(2))
         cluster.apply(.start(3))
         cluster.advance(by: 3 * 3_600 * second)
-        for number in cluster.present { #expect(cluster.view(number).members.count == 3) }
+        for number in cluster.present {
+            #expect(cluster.view(number).members.count == 3)
+        }
         expectAgreement(cluster, within: 30, "three peers")
     }
 
@@ -165,9 +179,13 @@ import Testing
 
     @Test("prometheus/alertmanager#1412: member records of the maximum size are delivered") func largeRecordsArrive() {
         let cluster = cluster(8, lossPercent: 5)
-        for seat in 0..<8 { cluster.apply(.update(seat)) }
+        for seat in 0..<8 {
+            cluster.apply(.update(seat))
+        }
         cluster.advance(by: 10 * second)
-        for number in cluster.present { #expect(cluster.view(number).members.allSatisfy { $0.record.metadata.count == 512 }) }
+        for number in cluster.present {
+            #expect(cluster.view(number).members.allSatisfy { $0.record.metadata.count == 512 })
+        }
         expectAgreement(cluster, within: 60, "one view")
     }
 
@@ -182,7 +200,9 @@ import Testing
 
     @Test("hashicorp/consul#887: slow peers are not declared dead") func slowPeersAreNotDeclaredDead() {
         let cluster = cluster(8)
-        for seat in 0..<3 { cluster.apply(.slow(seat, by: 60_000_000, for: 120 * second)) }
+        for seat in 0..<3 {
+            cluster.apply(.slow(seat, by: 60_000_000, for: 120 * second))
+        }
         cluster.advance(by: 150 * second)
         #expect(cluster.falsePositives.isEmpty)
         expectAgreement(cluster, within: 30, "eight peers")

@@ -15,7 +15,8 @@ import Testing
 
     @Test(arguments: Seeds.sweep(1...8)) func sameSeedGivesSameRun(seed: UInt64) {
         let scenario = Scenario.random(seed: seed)
-        let one = SimulatedCluster(scenario, seed: seed), other = SimulatedCluster(scenario, seed: seed)
+        let one = SimulatedCluster(scenario, seed: seed)
+        let other = SimulatedCluster(scenario, seed: seed)
         #expect(one.run() == other.run())
         #expect(one.trace == other.trace && one.counts == other.counts, "PEERCACHE_SEED=\(seed)")
     }

@@ -14,7 +14,9 @@ import PeerCacheTestTraits
             var simulation = try SimulatedQuorum(QuorumScenario(seed: seed, profile: profile), placements: placements)
             try simulation.run()
             statistics.add(simulation.statistics)
-            if let problem = simulation.problem { Issue.record("seed \(seed), profile \(profile): \(problem)") }
+            if let problem = simulation.problem {
+                Issue.record("seed \(seed), profile \(profile): \(problem)")
+            }
         }
         // Make sure that the simulation actually exercised the cache.
         #expect(statistics.writes > 0 && statistics.hits > 0 && statistics.votes > 0)
@@ -40,7 +42,8 @@ import PeerCacheTestTraits
             history.events = events
             return history
         }
-        let write1 = Event(.write(1), start: 0, end: 10), write2 = Event(.write(2), start: 20, end: 30)
+        let write1 = Event(.write(1), start: 0, end: 10)
+        let write2 = Event(.write(2), start: 20, end: 30)
         #expect(history(write1, write2, Event(.read(2), start: 40, end: 50)).isLinearizable)
         #expect(!history(write1, write2, Event(.read(1), start: 40, end: 50)).isLinearizable)
         #expect(history(write1, write2, Event(.read(1), start: 25, end: 50)).isLinearizable)

@@ -6,12 +6,15 @@ import Testing
 /// Moves slots while keys are written and read. A read must never return a value that was overwritten before the read began. All replicas
 /// must agree in the end.
 @Suite(.parallel) struct SimulatedReplicasTests {
-    @Test(arguments: Seeds.sweep(1...3)) func readsStayFreshThroughDeploysAndCrashes(seed: UInt64) throws { try expectNoProblem(seed) }
+    @Test(arguments: Seeds.sweep(1...3)) func readsStayFreshThroughDeploysAndCrashes(seed: UInt64) throws {
+        try expectNoProblem(seed)
+    }
 
     /// No increment is lost or applied twice while peers join and leave.
     @Test(arguments: Seeds.sweep(1...4)) func countersLoseNothing(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(counting: seed)
-        (scenario.operations, scenario.changeInterval) = (600, 50..<600)
+        scenario.operations = 600
+        scenario.changeInterval = 50..<600
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
@@ -78,7 +81,8 @@ import Testing
     /// the read began.
     @Test(arguments: Seeds.sweep(1...4)) func removedValuesAreNeverRead(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(loading: seed)
-        (scenario.operations, scenario.changeInterval) = (600, 50..<600)
+        scenario.operations = 600
+        scenario.changeInterval = 50..<600
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
@@ -97,7 +101,9 @@ import Testing
     }
 
     /// A replica misses a write. Before the replica catches up, a tag removal deletes the written value.
-    @Test func replicaDropsTombstoneThatOwnersWatermarkCovers() throws { try expectNoProblem(.init(loading: 86_141)) }
+    @Test func replicaDropsTombstoneThatOwnersWatermarkCovers() throws {
+        try expectNoProblem(.init(loading: 86_141))
+    }
 
     /// These seeds guard against specific bugs:
     /// - 28 (also 116, 139 and 191): A peer serves a slot that it lost long ago.
@@ -106,13 +112,17 @@ import Testing
     /// - 24: A key that was removed on one side of a partition reappears.
     ///
     /// To run thousands of seeds, use `peercache-sim --profile long`, which takes minutes in a release build.
-    @Test(arguments: [24, 28, 41, 1528] as [UInt64]) func regressionSeedsPass(seed: UInt64) throws { try expectNoProblem(seed) }
+    @Test(arguments: [24, 28, 41, 1528] as [UInt64]) func regressionSeedsPass(seed: UInt64) throws {
+        try expectNoProblem(seed)
+    }
 
     /// An owner accepts writes while it is fetching a slot. It must keep those writes if another partition cuts it off from the peers that
     /// it is fetching from.
     @Test func consecutivePartitionsLoseNoWrites() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 9_299)
-        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, true)
+        scenario.operations = 300
+        scenario.changeInterval = 50..<400
+        scenario.splits = true
         try expectNoProblem(scenario)
     }
 
@@ -120,7 +130,9 @@ import Testing
     /// Otherwise, a read could return a stale value.
     @Test func consecutiveJoinsCauseNoStaleReads() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 10_079_899)
-        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
+        scenario.operations = 300
+        scenario.changeInterval = 50..<400
+        scenario.splits = false
         try expectNoProblem(scenario)
     }
 
@@ -128,14 +140,19 @@ import Testing
     /// agree.
     @Test func survivorsAgreeAfterAllReplicasCrash() throws {
         var scenario = SimulatedReplicas.Scenario(mixed: 2_152_225)
-        (scenario.operations, scenario.changeInterval, scenario.splits) = (300, 50..<400, false)
+        scenario.operations = 300
+        scenario.changeInterval = 50..<400
+        scenario.splits = false
         try expectNoProblem(scenario)
     }
 
     /// An owner leaves gracefully, and its successor has missed a write. The successor must not serve the value from before that write.
     @Test(arguments: [29, 1_057, 1_093] as [UInt64]) func replicaThatMissedWriteServesNoStaleValueAsOwner(seed: UInt64) throws {
         var scenario = SimulatedReplicas.Scenario(mixed: seed)
-        (scenario.operations, scenario.changeInterval, scenario.splits, scenario.losses) = (300, 50..<400, false, 40)
+        scenario.operations = 300
+        scenario.changeInterval = 50..<400
+        scenario.splits = false
+        scenario.losses = 40
         try expectNoProblem(scenario)
     }
 

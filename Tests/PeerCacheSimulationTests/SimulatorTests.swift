@@ -10,7 +10,9 @@ import PeerCacheTestTraits
     private let seed = Seeds.chosen(1...1)[0]
 
     @Test func eventQueueOrdersByTimeThenByInsertion() {
-        var queue = EventQueue<Int>(), random = SeededRandom(seed: seed), expected: [(Int64, Int)] = []
+        var queue = EventQueue<Int>()
+        var random = SeededRandom(seed: seed)
+        var expected: [(Int64, Int)] = []
         for number in 0..<500 {
             let time = Int64(random.below(50))
             queue.push(number, at: time)
@@ -41,16 +43,22 @@ import PeerCacheTestTraits
         network.hosts = [SimulatedNetwork.Host(), SimulatedNetwork.Host()]
         let stream = network.makeStream(from: 0)
         stream.endpoints[1].host = 1
-        for end in 0...1 { stream.endpoints[end].stage = .established }
+        for end in 0...1 {
+            stream.endpoints[end].stage = .established
+        }
         var received: [[UInt8]] = []
         for number in 0..<200 {
             network.send(.frame([UInt8(number)]), bytes: number % 10 == 0 ? 30_000 : 60, on: stream, from: number % 2)
             while let event = network.next(until: network.time + 20_000_000) {
-                if case .delivered(.frame(let frame), _, let end) = event { received.append(frame + [UInt8(end)]) }
+                if case .delivered(.frame(let frame), _, let end) = event {
+                    received.append(frame + [UInt8(end)])
+                }
             }
         }
         while let event = network.next(until: network.time + 3_600_000_000_000) {
-            if case .delivered(.frame(let frame), _, let end) = event { received.append(frame + [UInt8(end)]) }
+            if case .delivered(.frame(let frame), _, let end) = event {
+                received.append(frame + [UInt8(end)])
+            }
         }
         for end in 0...1 {
             let expected = (0..<200).filter { $0 % 2 != end }.map { UInt8($0) }
@@ -63,7 +71,9 @@ import PeerCacheTestTraits
             let cluster = SimulatedCluster(Scenario(peers: 3), seed: self.seed)
             cluster.start()
             cluster.advance(by: 10_000_000_000)
-            for fault in fault { #expect(cluster.apply(fault)) }
+            for fault in fault {
+                #expect(cluster.apply(fault))
+            }
             cluster.advance(by: 1_500_000_000)
             return (cluster.counts.dead, cluster.counts.inputs)
         }

@@ -19,20 +19,26 @@ private final class SharedClock: Sendable {
     func concurrentOperationsSeeWholeValuesAndRespectLimit(seed: UInt64, policy: PolicyKind) async throws {
         let store = try ByteStore(limit: 1 << 20, policy: policy, shards: 8)
         let cache = try store.register("users")
-        for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+        for index in 0..<Slot.count {
+            Slot(index: index).map { store.adopt($0) }
+        }
         let clock = SharedClock()
         let problem = await withTaskGroup(of: String?.self) { group in
             for worker in 0..<4 {
                 group.addTask {
                     var random = SeededRandom(seed: seed &* 31 &+ UInt64(worker))
                     for _ in 0..<4000 {
-                        if let problem = Self.step(store, cache, clock, UInt32(worker), &random) { return problem }
+                        if let problem = Self.step(store, cache, clock, UInt32(worker), &random) {
+                            return problem
+                        }
                     }
                     return nil
                 }
             }
             var problem: String? = nil
-            for await result in group { problem = problem ?? result }
+            for await result in group {
+                problem = problem ?? result
+            }
             return problem
         }
         #expect(problem == nil, "PEERCACHE_SEED=\(seed)")
@@ -41,7 +47,11 @@ private final class SharedClock: Sendable {
     }
 
     private static func step(
-        _ store: ByteStore, _ cache: CacheIndex, _ clock: SharedClock, _ origin: UInt32, _ random: inout SeededRandom
+        _ store: ByteStore,
+        _ cache: CacheIndex,
+        _ clock: SharedClock,
+        _ origin: UInt32,
+        _ random: inout SeededRandom
     ) -> String? {
         let text = "\(Int.random(in: 0..<300, using: &random))"
         let key = TestKey(text, hash: publicHash(text), cache: cache)
@@ -59,12 +69,19 @@ private final class SharedClock: Sendable {
             let isIntact = store.withValue(key.id, bytes, now: now) { info, value in
                 value.withUnsafeBytes { $0.count == info.valueBytes && $0.first == $0.last && ($0.isEmpty || $0[$0.count / 2] == $0[0]) }
             }
-            if isIntact == false { return "a torn value" }
-        case 80..<89: _ = store.applyTombstone(key.id, bytes, stamp: stamp, keep: Tick(now.value &+ 100), now: now)
-        case 90: store.raiseClearWatermark(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
-        case 89: try? store.setQuota(cache, Bool.random(using: &random) ? nil : 1)
-        case 91: _ = store.sweep(now: now, bytesMax: 100_000)
-        case 92: _ = store.expire(now: Tick(now.value &+ UInt32.random(in: 0..<1000, using: &random)), entriesMax: 50)
+            if isIntact == false {
+                return "a torn value"
+            }
+        case 80..<89:
+            _ = store.applyTombstone(key.id, bytes, stamp: stamp, keep: Tick(now.value &+ 100), now: now)
+        case 90:
+            store.raiseClearWatermark(cache, to: Stamp(clock: stamp.clock &- 5000, origin: 0))
+        case 89:
+            try? store.setQuota(cache, Bool.random(using: &random) ? nil : 1)
+        case 91:
+            _ = store.sweep(now: now, bytesMax: 100_000)
+        case 92:
+            _ = store.expire(now: Tick(now.value &+ UInt32.random(in: 0..<1000, using: &random)), entriesMax: 50)
         case 93:
             store.release(key.id.slot)
             store.adopt(key.id.slot)
@@ -72,9 +89,12 @@ private final class SharedClock: Sendable {
             for bucket in BucketIndex.all(of: key.id.slot) {
                 _ = store.readBucket(bucket, now: now, valueBytesMax: { 1_000 }) { _, _, _, _ in }
             }
-        case 95: _ = store.drop(key.id, bytes)
+        case 95:
+            _ = store.drop(key.id, bytes)
         default:
-            if store.memory.usedBytes > store.memory.limit { return "above the limit" }
+            if store.memory.usedBytes > store.memory.limit {
+                return "above the limit"
+            }
         }
         return nil
     }

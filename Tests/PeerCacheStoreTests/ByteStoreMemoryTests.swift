@@ -13,7 +13,9 @@ import Testing
     @Test func evictsLeastRecentlyUsedValue() throws {
         let fixture = try Fixture(limit: 1 << 20)
         let keys = (0..<7).map { fixture.key("\($0)") }
-        for (number, key) in keys[..<5].enumerated() { fixture.apply(key, Fixture.stamp(number), bytes: 120_000) }
+        for (number, key) in keys[..<5].enumerated() {
+            fixture.apply(key, Fixture.stamp(number), bytes: 120_000)
+        }
         #expect(fixture.store.memory.evictions == 0)
         _ = fixture.read(keys[0])
         let third = keys[2]
@@ -58,7 +60,9 @@ import Testing
             var random = SeededRandom(seed: seed)
             let store = try ByteStore(limit: 1 << 20, shards: 4)
             let cache = try store.register("c")
-            for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+            for index in 0..<Slot.count {
+                Slot(index: index).map { store.adopt($0) }
+            }
             let value = [UInt8](repeating: 1, count: 1 << 17)
             for step in 0..<12_000 {
                 let sizeMax = [50, 100_000, 700, 5000][step / 3000]
@@ -67,7 +71,9 @@ import Testing
                 let stamp = Fixture.stamp(step)
                 let result = store.apply(key.id, key.bytes, value: prefix, stamp: stamp, ttl: nil, kind: .fill, now: Fixture.now)
                 #expect(result == .stored, "replay: PEERCACHE_SEED=\(seed)")
-                if step % 100 == 0 { #expect(store.memory.usedBytes <= 1 << 20, "replay: PEERCACHE_SEED=\(seed)") }
+                if step % 100 == 0 {
+                    #expect(store.memory.usedBytes <= 1 << 20, "replay: PEERCACHE_SEED=\(seed)")
+                }
                 if step % 3000 == 2999 {
                     #expect(store.checkInvariants() == nil, "replay: PEERCACHE_SEED=\(seed)")
                     #expect(step < 3000 || store.memory.usedBytes > 900_000, "memory is used: \(store.memory)")
@@ -78,13 +84,17 @@ import Testing
 
     @Test func oneShardCanUseAlmostAllMemory() throws {
         let fixture = try Fixture(limit: 8 << 20, shards: 2)
-        for number in 0..<7000 { fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 800) }
+        for number in 0..<7000 {
+            fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 800)
+        }
         #expect(fixture.store.memory.evictions == 0)
     }
 
     @Test func emptyShardEvictsFromFullShards() throws {
         let fixture = try Fixture(limit: 1 << 20, shards: 4)
-        for number in 0..<20 { fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 50_000) }
+        for number in 0..<20 {
+            fixture.apply(fixture.key("\(number)"), Fixture.stamp(number), bytes: 50_000)
+        }
         let late = Slot(hash: .max)
         fixture.store.adopt(late)
         let later = Tick(Fixture.now.value &+ 1000)
@@ -97,14 +107,18 @@ import Testing
 
     @Test func sweepsShrinkStoreToLoweredLimit() throws {
         let fixture = try Fixture(limit: 64 << 20, shards: 4)
-        for index in 0..<Slot.count { Slot(index: index).map { fixture.store.adopt($0) } }
+        for index in 0..<Slot.count {
+            Slot(index: index).map { fixture.store.adopt($0) }
+        }
         for number in 0..<20_000 {
             fixture.apply(TestKey("\(number)", hash: publicHash("\(number)"), cache: fixture.cache), Fixture.stamp(number), bytes: 900)
         }
         fixture.store.setLimit(0)
         #expect(fixture.store.memory.limit == 8 << 20)
         var sweeps = 0
-        while fixture.store.sweep(now: Fixture.now, bytesMax: 1 << 20) { sweeps += 1 }
+        while fixture.store.sweep(now: Fixture.now, bytesMax: 1 << 20) {
+            sweeps += 1
+        }
         #expect(sweeps > 5)
         #expect(fixture.store.memory.usedBytes <= 8 << 20)
         #expect(fixture.store.memory.entries > 3000)
@@ -135,7 +149,8 @@ import Testing
     @Test func expiryWorksInBothHalvesOfTickRange() throws {
         for milliseconds in [1_700_000_000_000, 1_790_000_000_000, 1_924_145_348_500] as [UInt64] {
             let fixture = try Fixture()
-            let (key, now) = (fixture.key("a"), Tick(milliseconds: milliseconds))
+            let key = fixture.key("a")
+            let now = Tick(milliseconds: milliseconds)
             fixture.apply(key, Stamp(clock: milliseconds << 16, origin: 1), ttl: .seconds(60), now: now)
             #expect(fixture.read(key, now: now) != nil)
             #expect(fixture.store.expire(now: Tick(now.value &+ 900), entriesMax: .max) == 0)
@@ -145,7 +160,9 @@ import Testing
 
     @Test func excessTombstonesAreCollectedOldestFirst() throws {
         let fixture = try Fixture(limit: 1 << 20)
-        for number in 0..<1000 { fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(number)) }
+        for number in 0..<1000 {
+            fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(number))
+        }
         #expect(fixture.store.memory.tombstones == 1000)
         #expect(!fixture.store.sweep(now: Fixture.now, bytesMax: .max))
         #expect(fixture.store.usage(of: fixture.cache).bytes <= (1 << 20) / 20)
@@ -157,8 +174,12 @@ import Testing
 
     @Test func floodOfRemovalsDoesNotEvictValues() throws {
         let fixture = try Fixture(limit: 1 << 20)
-        for number in 0..<1000 { fixture.apply(fixture.key("v\(number)"), Fixture.stamp(number), bytes: 300) }
-        for number in 0..<20_000 { fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(5000 + number)) }
+        for number in 0..<1000 {
+            fixture.apply(fixture.key("v\(number)"), Fixture.stamp(number), bytes: 300)
+        }
+        for number in 0..<20_000 {
+            fixture.applyTombstone(fixture.key("\(number)"), Fixture.stamp(5000 + number))
+        }
         #expect(fixture.store.memory.entries == 1000, "\(fixture.store.memory)")
     }
 

@@ -28,16 +28,26 @@ import Testing
     private func run(_ pages: PageSource) throws -> Int {
         let store = try ByteStore(limit: 3 << 20, shards: 2, pages: pages)
         let cache = try store.register("c")
-        for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+        for index in 0..<Slot.count {
+            Slot(index: index).map { store.adopt($0) }
+        }
         let value = [UInt8](repeating: 1, count: 20_000)
         var stored = 0
         for step in 0..<900 {
             let key = TestKey("\(step % 500)", hash: publicHash("\(step % 500)"), cache: cache)
             let prefix = Array(value.prefix(step * 37 % 20_000))
             let result = store.apply(
-                key.id, key.bytes, value: prefix, stamp: StoreFixture.stamp(step), ttl: .seconds(60), kind: .fill,
-                now: StoreFixture.now)
-            if result == .stored { stored += 1 }
+                key.id,
+                key.bytes,
+                value: prefix,
+                stamp: StoreFixture.stamp(step),
+                ttl: .seconds(60),
+                kind: .fill,
+                now: StoreFixture.now
+            )
+            if result == .stored {
+                stored += 1
+            }
             if step == 600 {
                 store.setLimit(2 << 20)
                 while store.sweep(now: StoreFixture.now, bytesMax: .max) {}
@@ -53,16 +63,26 @@ import Testing
     @Test(arguments: [16, 64]) func remainingValuesAreIntactAfterLoweringLimit(pageKibibytes: Int) throws {
         let store = try ByteStore(limit: 6 << 20, shards: 2, pages: PageSource(pageBytes: pageKibibytes << 10))
         let cache = try store.register("c")
-        for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
-        func value(_ number: Int) -> [UInt8] { .init(repeating: UInt8(truncatingIfNeeded: number | 1), count: 100 + number * 37 % 3000) }
+        for index in 0..<Slot.count {
+            Slot(index: index).map { store.adopt($0) }
+        }
+        func value(_ number: Int) -> [UInt8] {
+            .init(repeating: UInt8(truncatingIfNeeded: number | 1), count: 100 + number * 37 % 3000)
+        }
         var step = 0
         for limit in [2 << 20, 5 << 20, 3 << 20] {
             for number in 0..<4000 {
                 let key = TestKey("\(number)", hash: publicHash("\(number)"), cache: cache)
                 step += 1
                 let result = store.apply(
-                    key.id, key.bytes, value: value(number), stamp: StoreFixture.stamp(step), ttl: nil, kind: .fill,
-                    now: StoreFixture.now)
+                    key.id,
+                    key.bytes,
+                    value: value(number),
+                    stamp: StoreFixture.stamp(step),
+                    ttl: nil,
+                    kind: .fill,
+                    now: StoreFixture.now
+                )
                 #expect(result == .stored)
             }
             store.setLimit(limit)
@@ -87,23 +107,36 @@ import Testing
             let limit = 16 << 20
             let store = try ByteStore(limit: limit, shards: nil)
             let cache = try store.register("c")
-            for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+            for index in 0..<Slot.count {
+                Slot(index: index).map { store.adopt($0) }
+            }
             let value = [UInt8](repeating: 1, count: 256 << 10)
-            var (written, step) = (0, 0)
+            var written = 0
+            var step = 0
             while written < 8 * limit {
                 let bytes: Int
                 switch written / (2 * limit) {
-                case 0: bytes = Int.random(in: 16...4000, using: &random)
-                case 1: bytes = 1 << Int.random(in: 4...18, using: &random)
-                case 2: bytes = Int.random(in: 300...600, using: &random)
-                default: bytes = Int.random(in: 4000...256 << 10, using: &random)
+                case 0:
+                    bytes = Int.random(in: 16...4000, using: &random)
+                case 1:
+                    bytes = 1 << Int.random(in: 4...18, using: &random)
+                case 2:
+                    bytes = Int.random(in: 300...600, using: &random)
+                default:
+                    bytes = Int.random(in: 4000...256 << 10, using: &random)
                 }
                 let text = "\(random.next() as UInt64)"
                 let key = TestKey(text, hash: publicHash(text), cache: cache)
                 let now = Tick(StoreFixture.now.value &+ UInt32(step))
                 let result = store.apply(
-                    key.id, key.bytes, value: Array(value.prefix(bytes)), stamp: StoreFixture.stamp(step), ttl: nil,
-                    kind: .fill, now: now)
+                    key.id,
+                    key.bytes,
+                    value: Array(value.prefix(bytes)),
+                    stamp: StoreFixture.stamp(step),
+                    ttl: nil,
+                    kind: .fill,
+                    now: now
+                )
                 #expect(result == .stored, "replay: PEERCACHE_SEED=\(seed)")
                 written += bytes + 60
                 step += 1
@@ -127,7 +160,14 @@ import Testing
             let key = fixture.key(String(repeating: "k", count: number % 23))
             let keyBytes = key.bytes
             let result = fixture.store.apply(
-                key.id, keyBytes, value: value, stamp: StoreFixture.stamp(number), ttl: nil, kind: .fill, now: StoreFixture.now)
+                key.id,
+                keyBytes,
+                value: value,
+                stamp: StoreFixture.stamp(number),
+                ttl: nil,
+                kind: .fill,
+                now: StoreFixture.now
+            )
             #expect(result == .stored)
             #expect(fixture.store.withValue(key.id, keyBytes, now: StoreFixture.now) { $1.withUnsafeBytes { Array($0) } } == value)
             var copy = [UInt8](repeating: 0, count: length)
@@ -142,7 +182,9 @@ import Testing
         for number in 0..<20_000 {
             fixture.apply(fixture.key("\(number)"), StoreFixture.stamp(number), bytes: number % 5 == 0 ? 5000 : 50, ttl: .seconds(100))
         }
-        for number in 0..<20_000 where number % 16 != 0 { _ = fixture.drop(fixture.key("\(number)")) }
+        for number in 0..<20_000 where number % 16 != 0 {
+            _ = fixture.drop(fixture.key("\(number)"))
+        }
         let baseline = fixture.store.memory
         fixture.store.setLimit(8 << 20)
         while fixture.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) {}

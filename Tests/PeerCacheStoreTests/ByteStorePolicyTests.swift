@@ -13,15 +13,21 @@ import Testing
 
         init(_ policy: PolicyKind, limit: Int = 2 << 20, shards: Int = 2) throws {
             store = try ByteStore(limit: limit, policy: policy, shards: shards)
-            for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+            for index in 0..<Slot.count {
+                Slot(index: index).map { store.adopt($0) }
+            }
         }
 
-        func key(_ number: Int, _ cache: CacheIndex) -> TestKey { TestKey("\(number)", hash: publicHash("\(number)"), cache: cache) }
+        func key(_ number: Int, _ cache: CacheIndex) -> TestKey {
+            TestKey("\(number)", hash: publicHash("\(number)"), cache: cache)
+        }
 
         /// Reads a key and stores a value if it misses. Returns whether the read was a hit.
         func get(_ number: Int, _ cache: CacheIndex, bytes: Int = 1000) -> Bool {
             let key = key(number, cache)
-            if read(key) { return true }
+            if read(key) {
+                return true
+            }
             write(key, bytes: bytes, kind: .fill)
             return false
         }
@@ -35,8 +41,14 @@ import Testing
             stamp += 1
             let value = [UInt8](repeating: UInt8(truncatingIfNeeded: stamp), count: bytes)
             return store.apply(
-                key.id, key.bytes, value: value, stamp: Stamp(clock: stamp, origin: 1), ttl: nil, kind: kind,
-                now: StoreFixture.now)
+                key.id,
+                key.bytes,
+                value: value,
+                stamp: Stamp(clock: stamp, origin: 1),
+                ttl: nil,
+                kind: kind,
+                now: StoreFixture.now
+            )
         }
     }
 
@@ -45,8 +57,14 @@ import Testing
     func scanDoesNotFlushHotKeys(policy: PolicyKind) throws {
         let subject = try Subject(policy)
         let cache = try subject.store.register("items")
-        for _ in 0..<6 { for number in 0..<300 { _ = subject.get(number, cache) } }
-        for number in 1000..<9000 { _ = subject.get(number, cache) }
+        for _ in 0..<6 {
+            for number in 0..<300 {
+                _ = subject.get(number, cache)
+            }
+        }
+        for number in 1000..<9000 {
+            _ = subject.get(number, cache)
+        }
         let hits = (0..<300).count { subject.read(subject.key($0, cache)) }
         #expect(policy == .lru ? hits == 0 : hits > 250, "\(hits) of 300")
         #expect(subject.store.checkInvariants() == nil)
@@ -57,7 +75,11 @@ import Testing
     func explicitWriteIsAlwaysReadable(policy: PolicyKind) throws {
         let subject = try Subject(policy)
         let cache = try subject.store.register("items")
-        for _ in 0..<6 { for number in 0..<2000 { _ = subject.get(number, cache) } }
+        for _ in 0..<6 {
+            for number in 0..<2000 {
+                _ = subject.get(number, cache)
+            }
+        }
         for number in 5000..<9000 {
             let key = subject.key(number, cache)
             #expect(subject.write(key) == .stored)
@@ -69,10 +91,14 @@ import Testing
     @Test func sketchGrowsWithinLimitOfFullStore() throws {
         let subject = try Subject(.tinyLFU, limit: 4 << 20, shards: 1)
         let cache = try subject.store.register("items")
-        for number in 0..<100 { subject.write(subject.key(number, cache), bytes: 100_000) }
+        for number in 0..<100 {
+            subject.write(subject.key(number, cache), bytes: 100_000)
+        }
         for number in 1000..<40_000 {
             subject.write(subject.key(number, cache), bytes: 20)
-            if number % 100 == 0 { _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20) }
+            if number % 100 == 0 {
+                _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 1 << 20)
+            }
             #expect(subject.store.memory.usedBytes <= 4 << 20)
         }
         #expect(subject.store.checkInvariants() == nil)
@@ -85,10 +111,14 @@ import Testing
     @Test(arguments: PolicyKind.allCases) func fullStoreStaysFullWhileTablesGrow(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20, shards: 2)
         let cache = try subject.store.register("items")
-        for number in 0..<40_000 { subject.write(subject.key(number, cache), bytes: 1_000 - number / 50) }
+        for number in 0..<40_000 {
+            subject.write(subject.key(number, cache), bytes: 1_000 - number / 50)
+        }
         for round in 0..<100 {
             // Write smaller values than before, so that the number of entries grows.
-            for number in 0..<500 { subject.write(subject.key(50_000 + 500 * round + number, cache), bytes: 100) }
+            for number in 0..<500 {
+                subject.write(subject.key(50_000 + 500 * round + number, cache), bytes: 100)
+            }
             _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20)
             let memory = subject.store.memory
             #expect(memory.usedBytes > memory.limit * 9 / 10, "round \(round): \(memory.usedBytes) of \(memory.limit) bytes")
@@ -99,9 +129,12 @@ import Testing
     @Test(arguments: PolicyKind.allCases)
     func quotaLimitsCacheWithoutAffectingOtherCaches(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20)
-        let (small, large) = (try subject.store.register("small"), try subject.store.register("large"))
+        let small = try subject.store.register("small")
+        let large = try subject.store.register("large")
         try subject.store.setQuota(small, 1 << 20)
-        for number in 0..<2000 { subject.write(subject.key(number, large)) }
+        for number in 0..<2000 {
+            subject.write(subject.key(number, large))
+        }
         for number in 0..<20_000 {
             #expect(subject.write(subject.key(number, small)) == .stored)
             #expect(subject.store.usage(of: small).valueBytes <= 1 << 20)
@@ -116,7 +149,8 @@ import Testing
     @Test(arguments: PolicyKind.allCases)
     func quotaCanBeSetChangedAndRemoved(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20)
-        let (one, other) = (try subject.store.register("one"), try subject.store.register("other"))
+        let one = try subject.store.register("one")
+        let other = try subject.store.register("other")
         for number in 0..<2000 {
             subject.write(subject.key(number, one))
             subject.write(subject.key(number, other))
@@ -126,10 +160,14 @@ import Testing
         #expect(subject.store.usage(of: one).bytes <= 1 << 20 && subject.store.usage(of: other).entries == 2000)
         #expect(subject.store.checkInvariants() == nil)
         try subject.store.setQuota(one, 2 << 20)
-        for number in 0..<2000 { subject.write(subject.key(number, one)) }
+        for number in 0..<2000 {
+            subject.write(subject.key(number, one))
+        }
         #expect((1 << 20...2 << 20).contains(subject.store.usage(of: one).bytes))
         try subject.store.setQuota(one, nil)
-        for number in 0..<2000 { subject.write(subject.key(number, one)) }
+        for number in 0..<2000 {
+            subject.write(subject.key(number, one))
+        }
         #expect(subject.store.usage(of: one).entries == 2000)
         #expect(subject.store.checkInvariants() == nil)
         #expect(subject.store.memory.usedBytes <= before)
@@ -140,11 +178,16 @@ import Testing
         let subject = try Subject(.lru, limit: 64 << 20, shards: 4)
         let cache = try subject.store.register("items")
         try subject.store.setQuota(cache, 1 << 20)
-        for number in 0..<300 { subject.write(subject.key(number, cache)) }
+        for number in 0..<300 {
+            subject.write(subject.key(number, cache))
+        }
         for number in 1000..<21_000 {
             let key = subject.key(number, cache)
             _ = subject.store.remove(
-                key.id, key.bytes, keep: Tick(StoreFixture.now.value &+ 10_000), now: StoreFixture.now
+                key.id,
+                key.bytes,
+                keep: Tick(StoreFixture.now.value &+ 10_000),
+                now: StoreFixture.now
             ) { max($0, StoreFixture.stamp(number)) }
         }
         #expect(subject.store.usage(of: cache).bytes > 1 << 20)
@@ -156,7 +199,9 @@ import Testing
         let subject = try Subject(.lru, limit: 64 << 20)
         let cache = try subject.store.register("items")
         try subject.store.setQuota(cache, 1 << 20)
-        for number in 0..<500 { subject.write(subject.key(number, cache)) }
+        for number in 0..<500 {
+            subject.write(subject.key(number, cache))
+        }
         #expect(subject.write(subject.key(3, cache), bytes: 2 << 20) == .discarded)
         #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
     }
@@ -167,10 +212,14 @@ import Testing
     func quotaIsSharedEvenlyAmongShards(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 64 << 20, shards: 8)
         let cache = try subject.store.register("items")
-        for number in 0..<8000 { subject.write(subject.key(number, cache)) }
+        for number in 0..<8000 {
+            subject.write(subject.key(number, cache))
+        }
         try subject.store.setQuota(cache, 2 << 20)
         let before = subject.store.memory.entries
-        for number in 0..<40_000 { _ = subject.get(number % 3000, cache) }
+        for number in 0..<40_000 {
+            _ = subject.get(number % 3000, cache)
+        }
         var counts = [Int](repeating: 0, count: 8)
         for number in 0..<8000 where subject.store.storedInfo(subject.key(number, cache).id, subject.key(number, cache).bytes) != nil {
             counts[subject.key(number, cache).id.slot.index / (Slot.count / 8)] += 1
@@ -183,9 +232,19 @@ import Testing
     func hotValuesSurviveSettingQuota(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 8 << 20, shards: 1)
         let cache = try subject.store.register("items")
-        for _ in 0..<6 { for number in 0..<600 { _ = subject.get(number, cache) } }
-        for number in 1000..<9000 { _ = subject.get(number, cache) }
-        for _ in 0..<6 { for number in 0..<600 { _ = subject.get(number, cache) } }
+        for _ in 0..<6 {
+            for number in 0..<600 {
+                _ = subject.get(number, cache)
+            }
+        }
+        for number in 1000..<9000 {
+            _ = subject.get(number, cache)
+        }
+        for _ in 0..<6 {
+            for number in 0..<600 {
+                _ = subject.get(number, cache)
+            }
+        }
         try subject.store.setQuota(cache, 1 << 20)
         let hot = (0..<600).count { subject.read(subject.key($0, cache)) }
         #expect(hot > 550, "\(hot) of 600")
@@ -196,9 +255,13 @@ import Testing
     func muchLowerLimitLeavesRoomForValues(policy: PolicyKind) throws {
         let subject = try Subject(policy, limit: 4 << 30, shards: 32)
         let cache = try subject.store.register("items")
-        for number in 0..<20_000 { subject.write(subject.key(number, cache), bytes: 20) }
+        for number in 0..<20_000 {
+            subject.write(subject.key(number, cache), bytes: 20)
+        }
         subject.store.setLimit(8 << 20)
-        for _ in 0..<200 { _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20) }
+        for _ in 0..<200 {
+            _ = subject.store.sweep(now: StoreFixture.now, bytesMax: 32 << 20)
+        }
         #expect(subject.store.memory.usedBytes <= 8 << 20)
         #expect(subject.store.memory.entries > 10_000)
         #expect(subject.write(subject.key(1, cache)) == .stored)
@@ -206,10 +269,14 @@ import Testing
 
     @Test func setQuotaRejectsTooManyQuotasAndRaisesSmallOnes() throws {
         let subject = try Subject(.lru, limit: 64 << 20)
-        for number in 0..<64 { try subject.store.setQuota(try subject.store.register("\(number)"), 1) }
+        for number in 0..<64 {
+            try subject.store.setQuota(try subject.store.register("\(number)"), 1)
+        }
         let last = try subject.store.register("last")
         #expect(throws: StoreError.tooManyQuotas(max: 64)) { try subject.store.setQuota(last, 1 << 20) }
-        for number in 0..<900 { subject.write(subject.key(number, CacheIndex(3))) }
+        for number in 0..<900 {
+            subject.write(subject.key(number, CacheIndex(3)))
+        }
         #expect(subject.store.usage(of: CacheIndex(3)).entries == 900)
         try subject.store.setQuota(CacheIndex(999), 1)  // An unknown cache is ignored.
         #expect(subject.store.checkInvariants() == nil)

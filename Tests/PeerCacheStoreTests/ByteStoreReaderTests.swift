@@ -9,13 +9,17 @@ import Testing
 /// Tests lock-free reads during concurrent writes. All bytes of a value are equal, so a torn read is detectable. Run this suite in release
 /// builds and under Thread Sanitizer as well.
 @Suite(.parallel) struct ByteStoreReaderTests {
-    private final class Flag: Sendable { let isSet = Atomic<Bool>(false) }
+    private final class Flag: Sendable {
+        let isSet = Atomic<Bool>(false)
+    }
 
     @Test(arguments: [16, 200, 1500, 9000, 150_000])
     func readsAreNeverTorn(bytesMax: Int) async throws {
         let store = try ByteStore(limit: 4 << 20, shards: 2)
         let cache = try store.register("users")
-        for index in 0..<Slot.count { Slot(index: index).map { store.adopt($0) } }
+        for index in 0..<Slot.count {
+            Slot(index: index).map { store.adopt($0) }
+        }
         let steps = 200_000_000 / (bytesMax + 20_000)
         let problems = await withTaskGroup(of: Int.self) { group in
             // Start writers and readers in pairs, so that they overlap even if there are only two threads.
@@ -57,8 +61,17 @@ import Testing
             let value = [UInt8](repeating: UInt8(truncatingIfNeeded: step), count: Int.random(in: 1...bytesMax, using: &random))
             let stamp = Stamp(clock: StoreFixture.milliseconds << 16 + UInt64(step), origin: UInt32(worker))
             _ = store.apply(
-                key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .fill, now: StoreFixture.now)
-            if step % 50 == 0 { _ = store.drop(key.id, key.bytes) }
+                key.id,
+                key.bytes,
+                value: value,
+                stamp: stamp,
+                ttl: nil,
+                kind: .fill,
+                now: StoreFixture.now
+            )
+            if step % 50 == 0 {
+                _ = store.drop(key.id, key.bytes)
+            }
             if step % 1000 == 0 {
                 store.release(key.id.slot)
                 store.adopt(key.id.slot)
@@ -75,14 +88,20 @@ import Testing
         defer { buffer.deallocate() }
         let hashes = keys.map(\.id.hash) + [0, .max]
         for step in 0..<steps {
-            if step & 15 == 0 { store.prefetch(hashes[...]) }
+            if step & 15 == 0 {
+                store.prefetch(hashes[...])
+            }
             let key = keys[Int.random(in: 0..<64, using: &random)]
             if step & 1 == 0 {
                 guard case .hit(let info) = store.copy(key.id, key.bytes, into: buffer, now: StoreFixture.now) else { continue }
-                if !isUniform(UnsafeRawBufferPointer(rebasing: buffer[..<info.valueBytes]), info) { problems += 1 }
+                if !isUniform(UnsafeRawBufferPointer(rebasing: buffer[..<info.valueBytes]), info) {
+                    problems += 1
+                }
             } else {
                 store.visit(key.id, key.bytes, now: StoreFixture.now) { info, value in
-                    if !value.withUnsafeBytes({ isUniform($0, info) }) { problems += 1 }
+                    if !value.withUnsafeBytes({ isUniform($0, info) }) {
+                        problems += 1
+                    }
                 }
             }
         }
@@ -99,13 +118,19 @@ import Testing
     @Test func iterationSeesStableEntriesOnceDuringConcurrentWrites() async throws {
         let fixture = try StoreFixture(shards: 1)
         let stable = (0..<400).map { fixture.key("stable \($0)") }
-        for key in stable { fixture.apply(key, StoreFixture.stamp(1)) }
+        for key in stable {
+            fixture.apply(key, StoreFixture.stamp(1))
+        }
         let done = Flag()
         await withTaskGroup(of: Void.self) { group in
             group.addTask {
                 for round in 0..<40 {
-                    for number in 0..<500 { fixture.apply(fixture.key("new \(number)"), StoreFixture.stamp(round * 2)) }
-                    for number in 0..<500 { _ = fixture.drop(fixture.key("new \(number)")) }
+                    for number in 0..<500 {
+                        fixture.apply(fixture.key("new \(number)"), StoreFixture.stamp(round * 2))
+                    }
+                    for number in 0..<500 {
+                        _ = fixture.drop(fixture.key("new \(number)"))
+                    }
                 }
                 done.isSet.store(true, ordering: .relaxed)
             }

@@ -13,7 +13,9 @@ import Testing
     @Test func releasedSlotStartsWithoutEntriesOrWatermarks() throws {
         let fixture = try Fixture()
         let keys = (0..<500).map { fixture.key("\($0)") }
-        for key in keys { fixture.apply(key, Fixture.stamp(5)) }
+        for key in keys {
+            fixture.apply(key, Fixture.stamp(5))
+        }
         let dropped = fixture.drop(keys[0])
         #expect(dropped)
         fixture.store.release(fixture.slot)
@@ -23,19 +25,25 @@ import Testing
         #expect(fixture.store.watermark(of: keys[0].id.bucket) == .zero)
         fixture.store.adopt(fixture.slot)
         // A later transfer may bring the same entries back, so no watermark may reject them.
-        for key in keys { #expect(fixture.apply(key, Fixture.stamp(5)) == .stored) }
+        for key in keys {
+            #expect(fixture.apply(key, Fixture.stamp(5)) == .stored)
+        }
         #expect(fixture.store.checkInvariants() == nil)
     }
 
     /// During a transfer, the store checks incoming entries against the watermarks of the sending peers. It ignores the slot's existing
     /// watermarks, which other caches have raised.
     @Test func transferIgnoresExistingWatermarksOfSlot() throws {
-        let fixture = try Fixture(), store = fixture.store
+        let fixture = try Fixture()
+        let store = fixture.store
         let other = try store.register("others")
         func raiseWatermarks(to milliseconds: Int) {
-            for bucket in BucketIndex.all(of: fixture.slot) { store.raiseWatermark(of: bucket, to: Fixture.stamp(milliseconds)) }
+            for bucket in BucketIndex.all(of: fixture.slot) {
+                store.raiseWatermark(of: bucket, to: Fixture.stamp(milliseconds))
+            }
         }
-        let first = fixture.key("first"), second = fixture.key("second")
+        let first = fixture.key("first")
+        let second = fixture.key("second")
         var foreign = fixture.key("foreign")
         foreign.id.cache = other
         raiseWatermarks(to: 100)
@@ -64,7 +72,8 @@ import Testing
     }
 
     @Test func releasingSlotEndsItsTransfer() throws {
-        let fixture = try Fixture(), key = fixture.key("a")
+        let fixture = try Fixture()
+        let key = fixture.key("a")
         fixture.store.raiseWatermark(of: key.id.bucket, to: Fixture.stamp(100))
         fixture.store.beginTransfer(fixture.slot, [fixture.cache])
         fixture.store.release(fixture.slot) { $0 == fixture.cache }
@@ -86,7 +95,8 @@ import Testing
     }
 
     @Test func slotIsBlankUntilItHasEntriesOrWatermarks() throws {
-        let fixture = try Fixture(), key = fixture.key("a")
+        let fixture = try Fixture()
+        let key = fixture.key("a")
         #expect(fixture.store.isEmpty(fixture.slot))
         fixture.apply(key, Fixture.stamp(5))
         #expect(!fixture.store.isEmpty(fixture.slot))
@@ -102,7 +112,8 @@ import Testing
 
     @Test func watermarkOnlyRisesAndOnlyAffectsItsBucket() throws {
         let fixture = try Fixture()
-        let (first, second) = (BucketIndex(hash: 0), BucketIndex(hash: 1 << 47))
+        let first = BucketIndex(hash: 0)
+        let second = BucketIndex(hash: 1 << 47)
         fixture.store.raiseWatermark(of: first, to: Fixture.stamp(5))
         fixture.store.raiseWatermark(of: first, to: Fixture.stamp(4))
         #expect(fixture.store.watermark(of: first) == Fixture.stamp(5))
@@ -116,7 +127,9 @@ import Testing
             var random = SeededRandom(seed: seed)
             let fixture = try Fixture()
             let stable = (0..<700).map { fixture.key("stable \($0)") }
-            for key in stable { fixture.apply(key, Fixture.stamp(1)) }
+            for key in stable {
+                fixture.apply(key, Fixture.stamp(1))
+            }
             var written = 0
             let seen = fixture.contents(of: fixture.slot) { _ in
                 // Insert and drop entries each time the iteration moves to the next bucket. This resizes the index during the iteration.
@@ -138,7 +151,8 @@ import Testing
 
     @Test func iterationDropsExpiredEntriesAndRaisesWatermark() throws {
         let fixture = try Fixture()
-        let (dead, alive) = (fixture.key("dead"), fixture.key("alive"))
+        let dead = fixture.key("dead")
+        let alive = fixture.key("alive")
         fixture.apply(alive, Fixture.stamp(-10_000))  // Write this first, because a write drops expired entries.
         fixture.apply(dead, Fixture.stamp(-10_000), ttl: .seconds(1), now: Tick(Fixture.now.value &- 150))
         #expect(fixture.storedInfo(dead) != nil)
@@ -162,7 +176,9 @@ import Testing
         #expect(throws: StoreError.cacheNameTooLong(bytes: 129, max: 128)) {
             try fixture.store.register(String(repeating: "x", count: 129))
         }
-        for number in 2..<4096 { _ = try fixture.store.register("cache \(number)") }
+        for number in 2..<4096 {
+            _ = try fixture.store.register("cache \(number)")
+        }
         #expect(throws: StoreError.tooManyCaches(max: 4096)) { try fixture.store.register("one more") }
         #expect(fixture.store.checkInvariants() == nil)
     }
@@ -170,7 +186,8 @@ import Testing
     @Test func equalKeysInDifferentCachesAreSeparateEntries() throws {
         let fixture = try Fixture()
         let other = try fixture.store.register("carts")
-        let (ownKey, otherKey) = (TestKey("a", hash: 1, cache: fixture.cache), TestKey("a", hash: 1, cache: other))
+        let ownKey = TestKey("a", hash: 1, cache: fixture.cache)
+        let otherKey = TestKey("a", hash: 1, cache: other)
         fixture.apply(ownKey, Fixture.stamp(1))
         fixture.apply(otherKey, Fixture.stamp(2))
         #expect(fixture.storedInfo(ownKey)?.stamp == Fixture.stamp(1))
@@ -181,7 +198,9 @@ import Testing
         let fixture = try Fixture(shards: 4)
         let other = try fixture.store.register("carts")
         let keys = (0..<2000).map { fixture.key("\($0)") }
-        for (number, key) in keys.enumerated() { fixture.apply(key, Fixture.stamp(number)) }
+        for (number, key) in keys.enumerated() {
+            fixture.apply(key, Fixture.stamp(number))
+        }
         fixture.apply(TestKey("a", hash: 1, cache: other), Fixture.stamp(0))
         let watermark = Fixture.stamp(1500)
         fixture.store.raiseClearWatermark(fixture.cache, to: watermark)
@@ -194,7 +213,9 @@ import Testing
         #expect(fixture.apply(keys[0], Stamp(clock: watermark.clock, origin: 2)) == .stored)
         #expect(fixture.store.memory.entries == 2001, "only the written key has been swept so far")
         var sweeps = 0
-        while fixture.store.sweep(now: Fixture.now, bytesMax: 20_000) { sweeps += 1 }
+        while fixture.store.sweep(now: Fixture.now, bytesMax: 20_000) {
+            sweeps += 1
+        }
         #expect(sweeps > 3)
         #expect(fixture.store.usage(of: fixture.cache).entries == 500)
         #expect(fixture.store.usage(of: other).entries == 1)

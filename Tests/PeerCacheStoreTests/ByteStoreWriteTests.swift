@@ -66,7 +66,11 @@ import PeerCacheTestTraits
         func set(_ stamp: Stamp) -> (WriteResult, Stamp, latestKnownStamp: Stamp) {
             var seen = Stamp.zero
             let (result, final) = fixture.store.set(
-                key.id, key.bytes, value: value, ttl: nil, now: Fixture.now
+                key.id,
+                key.bytes,
+                value: value,
+                ttl: nil,
+                now: Fixture.now
             ) {
                 seen = $0
                 return stamp
@@ -88,7 +92,8 @@ import PeerCacheTestTraits
 
     @Test func writeChangesNothingIfMakeStampReturnsNil() throws {
         let fixture = try Fixture()
-        let key = fixture.key("a"), bytes = key.bytes
+        let key = fixture.key("a")
+        let bytes = key.bytes
         #expect(fixture.apply(key, Fixture.stamp(2)) == .stored)
         for count in [1, 10_000, fixture.store.memory.limit] {
             let value = [UInt8](repeating: 7, count: count)

@@ -10,34 +10,47 @@ import Testing
     /// A store with two caches, one for sessions and one for products.
     private struct Shop {
         let store: ByteStore
-        let sessions: CacheIndex, products: CacheIndex
+        let sessions: CacheIndex
+        let products: CacheIndex
 
         init(policy: PolicyKind = .lru, shards: Int = 1) throws {
             store = try ByteStore(limit: 8 << 20, policy: policy, shards: shards)
-            (sessions, products) = (try store.register("sessions"), try store.register("products"))
-            for cache in [sessions, products] { store.setWatermarkIsolated(true, cache) }
+            sessions = try store.register("sessions")
+            products = try store.register("products")
+            for cache in [sessions, products] {
+                store.setWatermarkIsolated(true, cache)
+            }
             store.adoptAllSlots()
         }
 
-        func key(_ number: Int, in cache: CacheIndex) -> TestKey { TestKey("\(number)", hash: publicHash("\(number)"), cache: cache) }
+        func key(_ number: Int, in cache: CacheIndex) -> TestKey {
+            TestKey("\(number)", hash: publicHash("\(number)"), cache: cache)
+        }
 
         @discardableResult
         func apply(_ number: Int, in cache: CacheIndex, at milliseconds: Int, bytes: Int = 1_000) -> WriteResult {
-            let key = key(number, in: cache), value = [UInt8](repeating: 1, count: bytes)
-            let stamp = StoreFixture.stamp(milliseconds), now = Tick(milliseconds: stamp.milliseconds)
+            let key = key(number, in: cache)
+            let value = [UInt8](repeating: 1, count: bytes)
+            let stamp = StoreFixture.stamp(milliseconds)
+            let now = Tick(milliseconds: stamp.milliseconds)
             return store.apply(key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
         }
 
         /// Stores entries with increasing stamps, so that the eviction watermarks do not reject any of them.
         func fill(_ numbers: Range<Int>, in cache: CacheIndex, bytes: Int = 1_000) {
-            for number in numbers { apply(number, in: cache, at: number + 1, bytes: bytes) }
+            for number in numbers {
+                apply(number, in: cache, at: number + 1, bytes: bytes)
+            }
         }
 
-        func drop(_ number: Int, in cache: CacheIndex) -> Bool { store.drop(key(number, in: cache).id, key(number, in: cache).bytes) }
+        func drop(_ number: Int, in cache: CacheIndex) -> Bool {
+            store.drop(key(number, in: cache).id, key(number, in: cache).bytes)
+        }
 
         var exchange: SlotExchange {
             get throws {
-                let me = PeerID(high: 1, low: 1), secret = try #require(HashSecret([UInt8](repeating: 7, count: HashSecret.byteCount)))
+                let me = PeerID(high: 1, low: 1)
+                let secret = try #require(HashSecret([UInt8](repeating: 7, count: HashSecret.byteCount)))
                 let caches = [sessions, products].map {
                     SlotExchange.Cache(index: $0, name: [UInt8($0.value)], copies: 1, isReloadable: false, secret: secret)
                 }
@@ -56,10 +69,13 @@ import Testing
     }
 
     @Test func transferKeepsWatermarksOfCachesApart() throws {
-        let (source, target) = (try Shop(), try Shop()), slot = source.key(1, in: source.products).id.slot
+        let source = try Shop()
+        let target = try Shop()
+        let slot = source.key(1, in: source.products).id.slot
         source.apply(1, in: source.products, at: 100)
         #expect(source.drop(1, in: source.products))
-        let request = PullRequest(slots: [slot], bucket: 0), exchange = try target.exchange
+        let request = PullRequest(slots: [slot], bucket: 0)
+        let exchange = try target.exchange
         let page = try #require(try source.exchange.transferBatch(request, withExpired: true))
         #expect(page.withUnsafeBytes { exchange.apply($0, request: request, modes: [slot: .replace(keepingSince: .max)]) }?.slots == 1)
         #expect(target.apply(1, in: target.products, at: 50) == .discarded)
@@ -82,7 +98,8 @@ import Testing
         try shop.store.setReloadable(shop.products)
         shop.fill(0..<10_000, in: shop.sessions)
         shop.fill(10_000..<40_000, in: shop.products)
-        let sessions = shop.store.usage(of: shop.sessions).bytes, products = shop.store.usage(of: shop.products).bytes
+        let sessions = shop.store.usage(of: shop.sessions).bytes
+        let products = shop.store.usage(of: shop.products).bytes
         #expect((0.45...0.55).contains(Double(sessions) / Double(sessions + products)))
     }
 
@@ -91,7 +108,9 @@ import Testing
         try shop.store.setReloadable(shop.products)
         shop.fill(0..<500, in: shop.sessions)
         for (round, quota) in [2 << 20, nil].enumerated() {
-            for cache in [shop.sessions, shop.products] { try shop.store.setQuota(cache, quota) }
+            for cache in [shop.sessions, shop.products] {
+                try shop.store.setQuota(cache, quota)
+            }
             shop.fill(1_000 + round * 20_000..<21_000 + round * 20_000, in: shop.products)
             #expect(shop.store.usage(of: shop.sessions).entries == 500)
             #expect(shop.store.checkInvariants() == nil)
@@ -99,11 +118,15 @@ import Testing
     }
 
     @Test(arguments: PolicyKind.allCases) func replicaKeepsEntriesThatTheOwnerReads(policy: PolicyKind) throws {
-        let replica = try Shop(policy: policy), reads = RecentReads(), ids = [PeerID(high: 1, low: 1), PeerID(high: 2, low: 2)]
+        let replica = try Shop(policy: policy)
+        let reads = RecentReads()
+        let ids = [PeerID(high: 1, low: 1), PeerID(high: 2, low: 2)]
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 2)
         replica.fill(0..<200, in: replica.sessions)
         for round in 1...60 {
-            for number in 0..<20 { reads.record(replica.key(number, in: replica.sessions).id) }
+            for number in 0..<20 {
+                reads.record(replica.key(number, in: replica.sessions).id)
+            }
             for notice in reads.drain(placement, me: ids[0], copies: { _ in 2 }) {
                 #expect(notice.replica == ids[1])
                 notice.hashes.withUnsafeBytes { replica.store.noteReads($0, in: notice.cache) }
@@ -117,7 +140,9 @@ import Testing
     }
 
     @Test func keysThatAreAlwaysReadInTheSameOrderAreAllReported() throws {
-        let shop = try Shop(), reads = RecentReads(), ids = [PeerID(high: 1, low: 1), PeerID(high: 2, low: 2)]
+        let shop = try Shop()
+        let reads = RecentReads()
+        let ids = [PeerID(high: 1, low: 1), PeerID(high: 2, low: 2)]
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 2)
         let keys = (0..<500).map { shop.key($0, in: shop.sessions).id }
         var unreported = Set(keys.map { UInt32($0.hash >> 32) })

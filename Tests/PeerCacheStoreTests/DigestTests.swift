@@ -18,7 +18,8 @@ import Testing
     @Test(arguments: Seeds.chosen(1...5))
     func replicasWithSameEntriesHaveMatchingDigests(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
-        let (one, other) = (try Fixture(), try Fixture())
+        let one = try Fixture()
+        let other = try Fixture()
         // Spread the stamps over 40 time units of 65 s each.
         var writes = (0..<600).map { number in
             (
@@ -38,11 +39,15 @@ import Testing
         }
         let digests = [one, other].map(summaries)
         #expect(digests[0].count == 8)
-        for (left, right) in zip(digests[0], digests[1]) { #expect(!left.differs(from: right), "PEERCACHE_SEED=\(seed)") }
+        for (left, right) in zip(digests[0], digests[1]) {
+            #expect(!left.differs(from: right), "PEERCACHE_SEED=\(seed)")
+        }
         // One replica receives an additional write.
         one.apply(one.key("another"), Fixture.stamp(40 * 65_536 + 1))
         let after = summaries(one)
         #expect(zip(after, digests[1]).count { $0.differs(from: $1) && $1.differs(from: $0) } == 1, "PEERCACHE_SEED=\(seed)")
-        for fixture in [one, other] { #expect(fixture.store.checkInvariants() == nil) }
+        for fixture in [one, other] {
+            #expect(fixture.store.checkInvariants() == nil)
+        }
     }
 }

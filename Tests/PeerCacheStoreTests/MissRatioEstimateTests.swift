@@ -19,19 +19,31 @@ import PeerCacheTestTraits
     }
 
     /// Returns the measured hit ratio, and the store's estimates for half and double the memory.
-    private static func replay(_ requests: [Request], limit: Int, _ policy: PolicyKind) throws -> (
+    private static func replay(
+        _ requests: [Request],
+        limit: Int,
+        _ policy: PolicyKind
+    ) throws -> (
         hits: Double, half: Double, double: Double
     ) {
-        let store = try ByteStore(limit: limit, policy: policy, shards: nil), cache = try store.register("users")
+        let store = try ByteStore(limit: limit, policy: policy, shards: nil)
+        let cache = try store.register("users")
         store.adoptAllSlots()
         let value = [UInt8](repeating: 1, count: requests.reduce(0) { max($0, $1.bytes) })
-        var hits = 0, delta = MissRatioEstimate()
+        var hits = 0
+        var delta = MissRatioEstimate()
         for (number, request) in requests.enumerated() {
-            let milliseconds = StoreFixture.milliseconds + UInt64(number / 64), now = Tick(milliseconds: milliseconds)
-            if number.isMultiple(of: 10_000) { _ = store.missRatioEstimate(store.memory) }
+            let milliseconds = StoreFixture.milliseconds + UInt64(number / 64)
+            let now = Tick(milliseconds: milliseconds)
+            if number.isMultiple(of: 10_000) {
+                _ = store.missRatioEstimate(store.memory)
+            }
             withUnsafeBytes(of: request.key) { key in
                 let id = KeyID(hash: publicHash(key, seed: 3), cache: cache)
-                if store.visit(id, key.bytes, now: now, { _, _ in }) { return hits += 1 }
+                if store.visit(id, key.bytes, now: now, { _, _ in }) {
+                    hits += 1
+                    return
+                }
                 let stamp = Stamp(clock: milliseconds << 16 | UInt64(number & 0xFFFF), origin: 1)
                 value.withUnsafeBytes {
                     let value = UnsafeRawBufferPointer(rebasing: $0[..<request.bytes])
@@ -40,17 +52,20 @@ import PeerCacheTestTraits
             }
         }
         delta = store.missRatioEstimate(store.memory)
-        let count = Double(requests.count), ratio = Double(hits) / count
+        let count = Double(requests.count)
+        let ratio = Double(hits) / count
         return (ratio, ratio - delta.lostByHalf / count, ratio + delta.gainedByDouble / count)
     }
 
     private func compare(_ requests: [Request], limit: Int, _ policy: PolicyKind, _ name: String) throws {
         let estimate = try Self.replay(requests, limit: limit, policy)
-        let half = try Self.replay(requests, limit: limit / 2, policy).hits,
-            double = try Self.replay(requests, limit: 2 * limit, policy).hits
+        let half = try Self.replay(requests, limit: limit / 2, policy).hits
+        let double = try Self.replay(requests, limit: 2 * limit, policy).hits
         #expect(abs(estimate.half - half) <= 0.02, "\(name): hit ratio with half the memory is \(half), estimated \(estimate.half)")
         #expect(
-            abs(estimate.double - double) <= 0.02, "\(name): hit ratio with double the memory is \(double), estimated \(estimate.double)")
+            abs(estimate.double - double) <= 0.02,
+            "\(name): hit ratio with double the memory is \(double), estimated \(estimate.double)"
+        )
     }
 
     /// As in most applications, a few keys are hot and some are read only once. The store's limit is 12 MiB, because the estimates are less
@@ -68,20 +83,30 @@ import PeerCacheTestTraits
 
     /// More memory would not prevent the misses that expiry causes.
     @Test func expiredValuesDoNotAffectEstimate() throws {
-        let store = try ByteStore(limit: 4 << 20, shards: nil), cache = try store.register("users")
+        let store = try ByteStore(limit: 4 << 20, shards: nil)
+        let cache = try store.register("users")
         store.adoptAllSlots()
         let value = [UInt8](repeating: 1, count: 200)
         // Loop over twice as many keys as fit. Each value expires before its key is read again.
         var hits = 0
         for round in 0..<4 {
             for key in 0..<UInt32(16_000) {
-                let milliseconds = StoreFixture.milliseconds + UInt64(round * 20_000), now = Tick(milliseconds: milliseconds)
+                let milliseconds = StoreFixture.milliseconds + UInt64(round * 20_000)
+                let now = Tick(milliseconds: milliseconds)
                 withUnsafeBytes(of: key) { key in
                     let id = KeyID(hash: publicHash(key, seed: 3), cache: cache)
-                    if store.visit(id, key.bytes, now: now, { _, _ in }) { hits += 1 }
+                    if store.visit(id, key.bytes, now: now, { _, _ in }) {
+                        hits += 1
+                    }
                     _ = store.apply(
-                        id, Array(key), value: value, stamp: Stamp(clock: milliseconds << 16, origin: 1), ttl: .seconds(10),
-                        kind: .fill, now: now)
+                        id,
+                        Array(key),
+                        value: value,
+                        stamp: Stamp(clock: milliseconds << 16, origin: 1),
+                        ttl: .seconds(10),
+                        kind: .fill,
+                        now: now
+                    )
                 }
             }
         }
@@ -90,14 +115,18 @@ import PeerCacheTestTraits
 
     /// A cache with a quota would not benefit from more memory.
     @Test func quotaEvictionsDoNotAffectEstimate() throws {
-        let store = try ByteStore(limit: 8 << 20, shards: nil), cache = try store.register("users")
+        let store = try ByteStore(limit: 8 << 20, shards: nil)
+        let cache = try store.register("users")
         store.adoptAllSlots()
         try store.setQuota(cache, 1 << 20)
-        let value = [UInt8](repeating: 1, count: 500), now = Tick(milliseconds: StoreFixture.milliseconds)
+        let value = [UInt8](repeating: 1, count: 500)
+        let now = Tick(milliseconds: StoreFixture.milliseconds)
         for number in 0..<UInt32(100_000) {
             withUnsafeBytes(of: number % 20_000) { key in
                 let id = KeyID(hash: publicHash(key, seed: 3), cache: cache)
-                if store.visit(id, key.bytes, now: now, { _, _ in }) { return }
+                if store.visit(id, key.bytes, now: now, { _, _ in }) {
+                    return
+                }
                 let stamp = Stamp(clock: (StoreFixture.milliseconds + UInt64(number)) << 16, origin: 1)
                 _ = store.apply(id, Array(key), value: value, stamp: stamp, ttl: nil, kind: .fill, now: now)
             }
@@ -128,6 +157,8 @@ import PeerCacheTestTraits
                 return Request(key: bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self), bytes: size == 1 ? 1000 : size)
             }
         }
-        for megabytes in [16, 64] { try compare(requests, limit: megabytes << 20, .tinyLFU, "\(path), \(megabytes) MiB") }
+        for megabytes in [16, 64] {
+            try compare(requests, limit: megabytes << 20, .tinyLFU, "\(path), \(megabytes) MiB")
+        }
     }
 }

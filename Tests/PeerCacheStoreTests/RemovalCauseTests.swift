@@ -12,8 +12,10 @@ import PeerCacheTestTraits
 
     /// A full store that has one cache and holds all slots. Its clock advances by 1 ms after every 100 writes.
     private final class Subject {
-        let store: ByteStore, cache: CacheIndex
-        var milliseconds = StoreFixture.milliseconds, writes: UInt64 = 0
+        let store: ByteStore
+        let cache: CacheIndex
+        var milliseconds = StoreFixture.milliseconds
+        var writes: UInt64 = 0
         var now: Tick { Tick(milliseconds: milliseconds) }
 
         init() throws {
@@ -30,7 +32,9 @@ import PeerCacheTestTraits
 
         func stamp() -> Stamp {
             writes += 1
-            if writes.isMultiple(of: 100) { milliseconds += 1 }
+            if writes.isMultiple(of: 100) {
+                milliseconds += 1
+            }
             return Stamp(clock: milliseconds << 16 | writes & 0xFFFF, origin: 1)
         }
 
@@ -48,12 +52,17 @@ import PeerCacheTestTraits
 
         /// Returns the number of keys that miss, and the fraction of those misses that the store attributes to `cause`.
         func misses(_ kind: String, _ cause: RemovalCause?) -> (count: Int, right: Double) {
-            var misses = 0, right = 0
+            var misses = 0
+            var right = 0
             for number in 0..<RemovalCauseTests.count {
                 with(kind, number) { id, key in
-                    if store.visit(id, key, now: now, { _, _ in }) { return }
+                    if store.visit(id, key, now: now, { _, _ in }) {
+                        return
+                    }
                     misses += 1
-                    if store.past(id, key, now: now)?.cause == cause { right += 1 }
+                    if store.past(id, key, now: now)?.cause == cause {
+                        right += 1
+                    }
                 }
             }
             return (misses, Double(right) / Double(max(1, misses)))
@@ -128,7 +137,8 @@ import PeerCacheTestTraits
         subject.store.raiseClearWatermark(subject.cache, to: subject.stamp())
         #expect(
             subject.store.past(subject.with("cleared", 1) { id, _ in id }, Array("cleared 1".utf8), now: subject.now)?.cause
-                == .removed)
+                == .removed
+        )
         subject.runMaintenance()
         #expect(subject.with("cleared", 999) { subject.store.past($0, $1, now: subject.now) }?.cause == .removed)
     }
@@ -155,18 +165,27 @@ import PeerCacheTestTraits
     /// One entry expires every five seconds. The store must report the time of each expiry accurately, regardless of the record's position
     /// in the table of removal causes.
     @Test func smallStoreReportsCauseAndTime() throws {
-        let store = try ByteStore(limit: 4 << 20, shards: 1), cache = try store.register("users")
+        let store = try ByteStore(limit: 4 << 20, shards: 1)
+        let cache = try store.register("users")
         store.adoptAllSlots()
         var milliseconds = StoreFixture.milliseconds
         for number in 0..<300 {
-            let key = TestKey("key \(number)", hash: publicHash("key \(number)", seed: 7), cache: cache), value: [UInt8] = [1]
+            let key = TestKey("key \(number)", hash: publicHash("key \(number)", seed: 7), cache: cache)
+            let value: [UInt8] = [1]
             _ = store.apply(
-                key.id, key.bytes, value: value, stamp: Stamp(clock: milliseconds << 16, origin: 1),
-                ttl: .seconds(1), kind: .fill, now: Tick(milliseconds: milliseconds))
+                key.id,
+                key.bytes,
+                value: value,
+                stamp: Stamp(clock: milliseconds << 16, origin: 1),
+                ttl: .seconds(1),
+                kind: .fill,
+                now: Tick(milliseconds: milliseconds)
+            )
             milliseconds += 5000
             let now = Tick(milliseconds: milliseconds)
             _ = store.expire(now: now, entriesMax: .max)
-            let found = store.past(key.id, key.bytes, now: now), past = try #require(found)
+            let found = store.past(key.id, key.bytes, now: now)
+            let past = try #require(found)
             #expect(past.cause == .expired && abs(past.at.distance(to: now)) <= 40, "\(number): \(past.at.distance(to: now))")
         }
         #expect(store.checkInvariants() == nil)

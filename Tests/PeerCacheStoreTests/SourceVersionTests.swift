@@ -23,27 +23,45 @@ import Testing
 
     @discardableResult
     private func apply(_ write: Write, _ key: TestKey, _ fixture: StoreFixture, bytes: Int = 10) -> WriteResult {
-        let stamp = StoreFixture.stamp(write.stamp), now = StoreFixture.now
+        let stamp = StoreFixture.stamp(write.stamp)
+        let now = StoreFixture.now
         if write.isRemoval {
             return fixture.store.applyTombstone(
-                key.id, key.bytes, version: write.version, stamp: stamp, keep: Tick(now.value &+ 1000), now: now)
+                key.id,
+                key.bytes,
+                version: write.version,
+                stamp: stamp,
+                keep: Tick(now.value &+ 1000),
+                now: now
+            )
         }
         let value = withUnsafeBytes(of: write.version.bigEndian) { Array($0) } + [UInt8](repeating: 1, count: bytes)
         return fixture.store.apply(
-            key.id, key.bytes, value: value, stamp: stamp, ttl: nil, kind: .explicit, now: now)
+            key.id,
+            key.bytes,
+            value: value,
+            stamp: stamp,
+            ttl: nil,
+            kind: .explicit,
+            now: now
+        )
     }
 
     private func storedWrite(_ key: TestKey, _ fixture: StoreFixture) -> Write? {
         fixture.store.storedInfoWithVersion(key.id, key.bytes).map { info in
             Write(
-                version: info.sourceVersion, stamp: Int(info.stamp.milliseconds - StoreFixture.milliseconds), isRemoval: info.isTombstone)
+                version: info.sourceVersion,
+                stamp: Int(info.stamp.milliseconds - StoreFixture.milliseconds),
+                isRemoval: info.isTombstone
+            )
         }
     }
 
     @Test func highestVersionWinsAndStampsBreakTies() throws {
         for seed in Seeds.chosen(1...50) {
             var random = SeededRandom(seed: seed)
-            let fixture = try fixture(), key = fixture.key("a")
+            let fixture = try fixture()
+            let key = fixture.key("a")
             let writes = (1...12).map {
                 Write(version: .random(in: 1...4, using: &random), stamp: $0, isRemoval: .random(using: &random))
             }
@@ -59,7 +77,8 @@ import Testing
     }
 
     @Test func rejectedLowerVersionRaisesWatermarkAboveItsStamp() throws {
-        let fixture = try fixture(), key = fixture.key("a")
+        let fixture = try fixture()
+        let key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(apply(Write(version: 5, stamp: 15), key, fixture) == .superseded)
         let dropped = fixture.drop(key)
@@ -71,7 +90,9 @@ import Testing
     /// Removals that a caller replays from its journal have no source version. Such a removal rejects every write with an older stamp,
     /// whatever the write's version is.
     @Test func unversionedRemovalDropsEntryAndRejectsOlderWrites() throws {
-        let fixture = try fixture(), key = fixture.key("a"), other = fixture.key("b")
+        let fixture = try fixture()
+        let key = fixture.key("a")
+        let other = fixture.key("b")
         apply(Write(version: 7, stamp: 12), key, fixture)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(11)) == .superseded)
         #expect(fixture.applyTombstone(key, StoreFixture.stamp(13)) == .discarded)
@@ -83,7 +104,8 @@ import Testing
     }
 
     @Test func clearedEntryDoesNotBlockLowerVersion() throws {
-        let fixture = try fixture(), key = fixture.key("a")
+        let fixture = try fixture()
+        let key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         fixture.store.raiseClearWatermark(fixture.cache, to: StoreFixture.stamp(20))
         #expect(apply(Write(version: 9, stamp: 19), key, fixture) == .discarded)
@@ -93,26 +115,40 @@ import Testing
     }
 
     @Test func setWithLowerVersionChangesNothing() throws {
-        let fixture = try fixture(), key = fixture.key("a")
+        let fixture = try fixture()
+        let key = fixture.key("a")
         apply(Write(version: 7, stamp: 12), key, fixture)
         let value = withUnsafeBytes(of: UInt64(6).bigEndian) { Array($0) } + [1]
         let (result, _) = fixture.store.set(
-            key.id, key.bytes, value: value, ttl: nil, now: StoreFixture.now, makeStamp: { _ in StoreFixture.stamp(30) })
+            key.id,
+            key.bytes,
+            value: value,
+            ttl: nil,
+            now: StoreFixture.now,
+            makeStamp: { _ in StoreFixture.stamp(30) }
+        )
         #expect(result == .superseded)
         #expect(storedWrite(key, fixture) == Write(version: 7, stamp: 12))
     }
 
     /// Version 5 has a higher stamp than version 7. The repair must keep version 7, whichever replica has it.
     @Test(arguments: [true, false]) func repairKeepsAndSendsHigherVersion(isLocalHigher: Bool) throws {
-        let (local, remote) = (try fixture(), try fixture()), key = local.key("a")
-        let (high, low) = (Write(version: 7, stamp: 12), Write(version: 5, stamp: 15))
+        let local = try fixture()
+        let remote = try fixture()
+        let key = local.key("a")
+        let high = Write(version: 7, stamp: 12)
+        let low = Write(version: 5, stamp: 15)
         apply(isLocalHigher ? high : low, key, local)
         apply(isLocalHigher ? low : high, key, remote)
         let pull = PullRequest(slots: [local.slot], bucket: key.id.bucket.index % BucketIndex.perSlot, isBucketOnly: true)
         let page = try #require(remote.store.transferBatch(pull, now: StoreFixture.now) { _ in Array("users".utf8) })
         let context = BatchContext(
-            cache: { _ in local.cache }, isReplica: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
-            now: StoreFixture.now)
+            cache: { _ in local.cache },
+            isReplica: { _, _ in true },
+            hash: { _, _ in key.id.hash },
+            accepts: { _ in true },
+            now: StoreFixture.now
+        )
         var shipped: [Stamp] = []
         _ = try page.withUnsafeBytes { bytes in
             try local.store.repair(key.id.bucket, with: bytes, context) { _, _, info, _ in shipped.append(info.stamp) }
@@ -123,7 +159,8 @@ import Testing
 
     @Test func quorumReadReturnsHigherVersionAndWritesItBack() throws {
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
-        let (low, high) = (StoreFixture.stamp(15), StoreFixture.stamp(12))
+        let low = StoreFixture.stamp(15)
+        let high = StoreFixture.stamp(12)
         var read = QuorumRead(sizes, voters: 3)
         #expect(read.next() == .query([0, 1]))
         read.answered(0, .init(latestKnownStamp: low, hasEntry: true, hasValue: true, version: 5))

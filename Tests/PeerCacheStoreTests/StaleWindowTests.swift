@@ -23,7 +23,8 @@ import Testing
     }
 
     @Test func valueIsKeptDuringStaleWindow() throws {
-        let fixture = try fixture(), key = fixture.key("a")
+        let fixture = try fixture()
+        let key = fixture.key("a")
         fixture.apply(key, Fixture.stamp(0), ttl: .milliseconds(640))
         let end = Fixture.now.later(by: 10)
         #expect(fixture.storedInfo(key)?.withoutStaleWindow(Self.ticks).expiry == end)
@@ -39,7 +40,9 @@ import Testing
     /// Peers of earlier versions do not keep a value after its TTL. A transfer to such a peer must therefore treat a stale value as
     /// dropped.
     @Test func transferIncludesStaleValuesOnlyOnRequest() throws {
-        let source = try fixture(), key = source.key("a"), fresh = source.key("b")
+        let source = try fixture()
+        let key = source.key("a")
+        let fresh = source.key("b")
         source.apply(fresh, Fixture.stamp(-5_000))
         source.apply(key, Fixture.stamp(-2_000), ttl: .milliseconds(1_000))
         let pull = PullRequest(slots: [source.slot], bucket: 0)
@@ -47,8 +50,11 @@ import Testing
             let target = try fixture()
             let page = try #require(source.store.transferBatch(pull, now: Fixture.now, withExpired: withExpired) { _ in [1] })
             let context = BatchContext(
-                cache: { _ in target.cache }, isReplica: { _, _ in true },
-                hash: { _, bytes in bytes.elementsEqual(key.bytes) ? key.id.hash : fresh.id.hash }, accepts: { _ in true }, now: Fixture.now
+                cache: { _ in target.cache },
+                isReplica: { _, _ in true },
+                hash: { _, bytes in bytes.elementsEqual(key.bytes) ? key.id.hash : fresh.id.hash },
+                accepts: { _ in true },
+                now: Fixture.now
             )
             let result = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: true, context) }
             #expect(result.refused == 0)
@@ -59,16 +65,20 @@ import Testing
     }
 
     @Test func digestsExcludeStaleValues() throws {
-        let with = try fixture(), without = try fixture(), key = with.key("a")
+        let with = try fixture()
+        let without = try fixture()
+        let key = with.key("a")
         with.apply(key, Fixture.stamp(-2_000), ttl: .milliseconds(1_000))
         for bucket in BucketIndex.all(of: with.slot) {
             #expect(
-                with.store.summary(of: bucket, now: Fixture.now)?.digest == without.store.summary(of: bucket, now: Fixture.now)?.digest)
+                with.store.summary(of: bucket, now: Fixture.now)?.digest == without.store.summary(of: bucket, now: Fixture.now)?.digest
+            )
         }
     }
 
     @Test func absenceIsReplacedByNewerWriteButNotByOlderLoad() throws {
-        let fixture = try fixture(), key = fixture.key("a")
+        let fixture = try fixture()
+        let key = fixture.key("a")
         #expect(fixture.apply(key, Fixture.stamp(1)) == .stored)
         #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "the absence replaces a value that the loader no longer returns")
         #expect(fixture.read(key) == nil)
@@ -82,35 +92,51 @@ import Testing
     }
 
     @Test func transferIncludesAbsences() throws {
-        let source = try fixture(), target = try fixture(), key = source.key("a")
+        let source = try fixture()
+        let target = try fixture()
+        let key = source.key("a")
         applyAbsence(source, key, Fixture.stamp(-5))
         let pull = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.transferBatch(pull, now: Fixture.now) { _ in [1] })
         let context = BatchContext(
-            cache: { _ in target.cache }, isReplica: { _, _ in true }, hash: { _, _ in key.id.hash }, accepts: { _ in true },
-            now: Fixture.now)
+            cache: { _ in target.cache },
+            isReplica: { _, _ in true },
+            hash: { _, _ in key.id.hash },
+            accepts: { _ in true },
+            now: Fixture.now
+        )
         _ = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: false, context) }
         #expect(target.storedInfo(key) == source.storedInfo(key) && target.storedInfo(key)?.isAbsence == true)
     }
 
     /// The test records more absences than the store has room for.
     @Test func absencesDoNotDisplaceTombstones() throws {
-        let fixture = try fixture(limit: 1 << 20), removed = (0..<20).map { fixture.key("removed \($0)") }
-        for key in removed { fixture.applyTombstone(key, Fixture.stamp(100)) }
-        for number in 0..<50_000 { applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0)) }
+        let fixture = try fixture(limit: 1 << 20)
+        let removed = (0..<20).map { fixture.key("removed \($0)") }
+        for key in removed {
+            fixture.applyTombstone(key, Fixture.stamp(100))
+        }
+        for number in 0..<50_000 {
+            applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0))
+        }
         #expect(removed.allSatisfy { fixture.storedInfo($0)?.stamp == Fixture.stamp(100) })
         #expect(fixture.store.memory.evictions > 0 && fixture.store.memory.collectedTombstones == 0)
-        for key in removed { #expect(fixture.apply(key, Fixture.stamp(99)) != .stored) }
+        for key in removed {
+            #expect(fixture.apply(key, Fixture.stamp(99)) != .stored)
+        }
         #expect(fixture.store.checkInvariants() == nil)
     }
 
     @Test func absenceDoesNotReplaceVersionedTombstone() throws {
-        let fixture = try fixture(), key = fixture.key("a"), bytes = key.bytes
+        let fixture = try fixture()
+        let key = fixture.key("a")
+        let bytes = key.bytes
         fixture.store.setVersioned(fixture.cache)
         let keep = Fixture.now.later(by: 1_000)
         #expect(
             fixture.store.applyTombstone(key.id, bytes, version: 9, stamp: Fixture.stamp(1), keep: keep, now: Fixture.now)
-                == .stored)
+                == .stored
+        )
         #expect(applyAbsence(fixture, key, Fixture.stamp(2)) == .superseded)
         #expect(fixture.storedInfo(key)?.isAbsence == false)
     }

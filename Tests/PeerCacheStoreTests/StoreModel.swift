@@ -33,17 +33,25 @@ struct StoreModel {
 
     // MARK: Reads
 
-    func isCleared(_ key: TestKey, _ entry: Entry) -> Bool { entry.info.stamp <= clearWatermarks[key.id.cache] ?? .zero }
+    func isCleared(_ key: TestKey, _ entry: Entry) -> Bool {
+        entry.info.stamp <= clearWatermarks[key.id.cache] ?? .zero
+    }
 
-    func visible(_ key: TestKey) -> Entry? { entries[key].flatMap { isCleared(key, $0) ? nil : $0 } }
+    func visible(_ key: TestKey) -> Entry? {
+        entries[key].flatMap { isCleared(key, $0) ? nil : $0 }
+    }
 
     func knownStamp(_ key: TestKey) -> Stamp {
         visible(key)?.info.stamp ?? max(watermark(key.id.bucket), clearWatermarks[key.id.cache] ?? .zero)
     }
 
-    func watermark(_ bucket: BucketIndex) -> Stamp { watermarks[watermarkIndex(bucket)] ?? .zero }
+    func watermark(_ bucket: BucketIndex) -> Stamp {
+        watermarks[watermarkIndex(bucket)] ?? .zero
+    }
 
-    private func watermarkIndex(_ bucket: BucketIndex) -> Int { bucket.index * watermarksPerSlot / BucketIndex.perSlot }
+    private func watermarkIndex(_ bucket: BucketIndex) -> Int {
+        bucket.index * watermarksPerSlot / BucketIndex.perSlot
+    }
 
     mutating func read(_ key: TestKey, now: Tick) -> Entry? {
         guard let entry = visible(key), !entry.info.isTombstone, !isDead(entry, now) else { return nil }
@@ -52,7 +60,9 @@ struct StoreModel {
         return entry
     }
 
-    func isDead(_ entry: Entry, _ now: Tick) -> Bool { entry.info.expiry.map { now.isAtOrAfter($0) } ?? false }
+    func isDead(_ entry: Entry, _ now: Tick) -> Bool {
+        entry.info.expiry.map { now.isAtOrAfter($0) } ?? false
+    }
 
     // MARK: Writes
 
@@ -63,20 +73,32 @@ struct StoreModel {
     }
 
     mutating func write(
-        _ key: TestKey, _ stamp: Stamp, _ content: Content, isNewStamp: Bool, evictions: Evictions, now: Tick
+        _ key: TestKey,
+        _ stamp: Stamp,
+        _ content: Content,
+        isNewStamp: Bool,
+        evictions: Evictions,
+        now: Tick
     ) -> WriteResult {
         guard slots.contains(key.id.slot.index) else { return .notReplica }
-        if let entry = entries[key], isCleared(key, entry) { drop(key) }
-        if !isNewStamp, let refusal = refusal(key, stamp) { return refusal }
+        if let entry = entries[key], isCleared(key, entry) {
+            drop(key)
+        }
+        if !isNewStamp, let refusal = refusal(key, stamp) {
+            return refusal
+        }
         evict(evictions, sparing: key)
-        if isNewStamp, let refusal = refusal(key, stamp) { return refusal }
+        if isNewStamp, let refusal = refusal(key, stamp) {
+            return refusal
+        }
 
         var info = EntryInfo(stamp: stamp, expiry: nil, valueBytes: 0, isTombstone: false)
         var fill: UInt8 = 0
         var isDead = key.bytes.count > 1024
         switch content {
         case .value(let bytes, let byte, let ttl):
-            (info.valueBytes, fill) = (bytes, byte)
+            info.valueBytes = bytes
+            fill = byte
             isDead = isDead || bytes > limit / 8
             if let ttl {
                 // The TTLs in these tests are whole milliseconds, and end within four years of `now`.
@@ -86,7 +108,8 @@ struct StoreModel {
                 isDead = isDead || ttl <= .zero || now.isAtOrAfter(expiry)
             }
         case .tombstone(let keep):
-            (info.expiry, info.isTombstone) = (keep, true)
+            info.expiry = keep
+            info.isTombstone = true
             isDead = isDead || now.isAtOrAfter(keep)
         }
         if isDead {
@@ -106,8 +129,12 @@ struct StoreModel {
         + [576, 640, 704, 768, 832, 896, 960, 1024, 1152, 1280, 1408, 1536, 1664, 1792, 1920, 2048, 2336, 2728, 3272, 4096]
 
     private static func charge(key: Int, value: Int) -> Int {
-        func size(_ bytes: Int) -> Int { sizes.first { $0 >= bytes } ?? 0 }
-        if 2 + key + value <= 4096 { return 56 + size(2 + key + value) }
+        func size(_ bytes: Int) -> Int {
+            sizes.first { $0 >= bytes } ?? 0
+        }
+        if 2 + key + value <= 4096 {
+            return 56 + size(2 + key + value)
+        }
         let rest = value - (4096 - 8 - key)
         let full = (rest - 1) / 4092
         return 56 + 4096 + full * 4096 + size(rest - full * 4092 + 4)
@@ -115,7 +142,9 @@ struct StoreModel {
 
     private func refusal(_ key: TestKey, _ stamp: Stamp) -> WriteResult? {
         let known = knownStamp(key)
-        if stamp > known { return nil }
+        if stamp > known {
+            return nil
+        }
         guard let entry = visible(key) else { return .discarded }
         return entry.info.stamp == stamp ? .stored : .superseded
     }
@@ -140,8 +169,14 @@ struct StoreModel {
 
     mutating func evict(_ evictions: Evictions, sparing key: TestKey?) {
         switch evictions {
-        case .leastRecent(let count): for _ in 0..<count { evictLeastRecent(sparing: key) }
-        case .keys(let keys): for key in keys { drop(key) }
+        case .leastRecent(let count):
+            for _ in 0..<count {
+                evictLeastRecent(sparing: key)
+            }
+        case .keys(let keys):
+            for key in keys {
+                drop(key)
+            }
         }
     }
 
@@ -162,6 +197,8 @@ struct StoreModel {
     }
 
     mutating func dropAll(where condition: (TestKey, Entry) -> Bool) {
-        for key in entries.filter({ condition($0.key, $0.value) }).keys { drop(key) }
+        for key in entries.filter({ condition($0.key, $0.value) }).keys {
+            drop(key)
+        }
     }
 }

@@ -34,7 +34,13 @@ import PeerCacheTestTraits
     @Test(arguments: PolicyKind.allCases)
     func matchesModelWithEachPolicyAndQuotas(policy: PolicyKind) throws {
         var run = try ModelRun(
-            seed: Seeds.chosen(7...7)[0], limit: 3 << 20, watermarksPerSlot: 2, keys: 120, valueBytesMax: 100_000, policy: policy)
+            seed: Seeds.chosen(7...7)[0],
+            limit: 3 << 20,
+            watermarksPerSlot: 2,
+            keys: 120,
+            valueBytesMax: 100_000,
+            policy: policy
+        )
         run.perform(Self.operations)
         #expect(run.store.memory.evictions > Self.operations / 1000)
     }
@@ -72,9 +78,13 @@ private struct ModelRun {
         for number in 0..<count {
             let slot = UInt64(slots[number % slots.count].index)
             var hash = slot << 50 | random.next() >> 14
-            if number % 10 == 9, let other = keys.last?.id.hash { hash = other }  // Give some different keys the same hash.
+            if number % 10 == 9, let other = keys.last?.id.hash {
+                hash = other
+            }  // Give some different keys the same hash.
             let text = number == 3 ? "" : number == 5 ? String(repeating: "long", count: 257) : "key-\(number)"
-            for cache in caches { keys.append(TestKey(text, hash: hash, cache: cache)) }
+            for cache in caches {
+                keys.append(TestKey(text, hash: hash, cache: cache))
+            }
         }
         self.store = store
         self.random = random
@@ -99,12 +109,16 @@ private struct ModelRun {
 
     /// Returns whether the values are equal. If not, it records an issue, and the caller ends the run.
     private func agree<T: Equatable>(_ actual: T, _ expected: T, _ what: String) -> Bool {
-        if actual == expected { return true }
+        if actual == expected {
+            return true
+        }
         Issue.record("\(what): store \(actual), model \(expected), step \(step). Replay: PEERCACHE_SEED=\(seed)")
         return false
     }
 
-    private mutating func pick(_ bound: Int) -> Int { Int.random(in: 0..<bound, using: &random) }
+    private mutating func pick(_ bound: Int) -> Int {
+        Int.random(in: 0..<bound, using: &random)
+    }
 
     private mutating func nextClock() -> UInt64 {
         clock = max(clock + 1, milliseconds << 16)
@@ -114,13 +128,20 @@ private struct ModelRun {
     private mutating func operation() -> Bool {
         let key = keys[pick(keys.count)]
         switch pick(1000) {
-        case 0..<250: return write(key, .value(bytes: valueLength(), fill: UInt8(pick(256)), ttl: ttl()), stamp: nil)
-        case 250..<400: return write(key, .value(bytes: valueLength(), fill: UInt8(pick(256)), ttl: ttl()), stamp: foreignStamp(key))
-        case 400..<450: return write(key, .tombstone(keep: keep()), stamp: nil)
-        case 450..<500: return write(key, .tombstone(keep: keep()), stamp: foreignStamp(key))
-        case 500..<750: return read(key)
-        case 750..<850: return agree(store.storedInfo(key.id, key.bytes), model.visible(key)?.info, "held")
-        case 850..<900: return agree(store.knownStamp(key.id, key.bytes), model.knownStamp(key), "guard")
+        case 0..<250:
+            return write(key, .value(bytes: valueLength(), fill: UInt8(pick(256)), ttl: ttl()), stamp: nil)
+        case 250..<400:
+            return write(key, .value(bytes: valueLength(), fill: UInt8(pick(256)), ttl: ttl()), stamp: foreignStamp(key))
+        case 400..<450:
+            return write(key, .tombstone(keep: keep()), stamp: nil)
+        case 450..<500:
+            return write(key, .tombstone(keep: keep()), stamp: foreignStamp(key))
+        case 500..<750:
+            return read(key)
+        case 750..<850:
+            return agree(store.storedInfo(key.id, key.bytes), model.visible(key)?.info, "held")
+        case 850..<900:
+            return agree(store.knownStamp(key.id, key.bytes), model.knownStamp(key), "guard")
         case 900..<920:
             let dropped = store.drop(key.id, key.bytes)
             defer { model.drop(key) }
@@ -128,11 +149,16 @@ private struct ModelRun {
         case 920..<970:
             milliseconds += UInt64(pick(1000))
             return true
-        case 970..<980: return expireAndSweep()
-        case 980..<990: return iterate(slots[pick(slots.count)])
-        case 990..<992: return discard(slots[pick(slots.count)])
-        case 992: return changeLimit()
-        case 993 where !isExact: return changeQuota()
+        case 970..<980:
+            return expireAndSweep()
+        case 980..<990:
+            return iterate(slots[pick(slots.count)])
+        case 990..<992:
+            return discard(slots[pick(slots.count)])
+        case 992:
+            return changeLimit()
+        case 993 where !isExact:
+            return changeQuota()
         case 993..<997:
             let stamp = Stamp(clock: clock &- UInt64(pick(1 << 30)), origin: 7)
             store.raiseWatermark(of: key.id.bucket, to: stamp)
@@ -149,24 +175,34 @@ private struct ModelRun {
         }
     }
 
-    private mutating func valueLength() -> Int { pick(200) == 0 ? model.limit / 8 + 1 : pick(valueBytesMax) }
+    private mutating func valueLength() -> Int {
+        pick(200) == 0 ? model.limit / 8 + 1 : pick(valueBytesMax)
+    }
 
     private mutating func ttl() -> Duration? {
         switch pick(10) {
-        case 0..<5: nil
-        case 5: .milliseconds(pick(300) - 150)
-        default: .milliseconds(pick(100_000))
+        case 0..<5:
+            nil
+        case 5:
+            .milliseconds(pick(300) - 150)
+        default:
+            .milliseconds(pick(100_000))
         }
     }
 
-    private mutating func keep() -> Tick { Tick(now.value &+ UInt32(pick(2000))) }
+    private mutating func keep() -> Tick {
+        Tick(now.value &+ UInt32(pick(2000)))
+    }
 
     /// Returns a stamp from another peer, which may be old, new, or equal to the key's latest known stamp.
     private mutating func foreignStamp(_ key: TestKey) -> Stamp {
         switch pick(10) {
-        case 0: model.knownStamp(key)
-        case 1..<5: Stamp(clock: clock &- UInt64(pick(1 << 28)), origin: UInt32(pick(3)))
-        default: Stamp(clock: nextClock(), origin: UInt32(pick(3)))
+        case 0:
+            model.knownStamp(key)
+        case 1..<5:
+            Stamp(clock: clock &- UInt64(pick(1 << 28)), origin: UInt32(pick(3)))
+        default:
+            Stamp(clock: nextClock(), origin: UInt32(pick(3)))
         }
     }
 
@@ -190,13 +226,17 @@ private struct ModelRun {
             } else {
                 (result, final) = store.set(key.id, bytes, value: value, ttl: ttl, now: now, makeStamp: makeStamp)
             }
-        case (.tombstone(let keep), let stamp?): result = store.applyTombstone(key.id, bytes, stamp: stamp, keep: keep, now: now)
-        case (.tombstone(let keep), nil): (result, final) = store.remove(key.id, bytes, keep: keep, now: now, makeStamp: makeStamp)
+        case (.tombstone(let keep), let stamp?):
+            result = store.applyTombstone(key.id, bytes, stamp: stamp, keep: keep, now: now)
+        case (.tombstone(let keep), nil):
+            (result, final) = store.remove(key.id, bytes, keep: keep, now: now, makeStamp: makeStamp)
         }
         clock = max(clock, final.clock)
         let evictions = evictions(since: before, sparing: key)
         let expected = model.write(key, final, content, isNewStamp: stamp == nil, evictions: evictions, now: now)
-        if stamp == nil, result != .notReplica, knownStamp == nil { return agree(true, false, "makeStamp was not called") }
+        if stamp == nil, result != .notReplica, knownStamp == nil {
+            return agree(true, false, "makeStamp was not called")
+        }
         return agree(result, expected, "write of \(content) at \(final), \(evictions)")
             && quotasAreRespected() && agree(store.storedInfo(key.id, bytes), model.visible(key)?.info, "entry after write")
     }
@@ -205,10 +245,15 @@ private struct ModelRun {
     /// of them. If more than ten entries have expired, this method also calls `expire` on the store, so that the store matches the model.
     private mutating func expireBeforeWrite(_ key: TestKey) {
         guard model.slots.contains(key.id.slot.index) else { return }
-        let (before, now) = (model, now)
+        let before = model
+        let now = now
         let dead = before.entries.filter { before.isDead($0.value, now) }
-        if dead.count > 10 { _ = store.expire(now: now, entriesMax: .max) }
-        for key in dead.keys { model.drop(key) }
+        if dead.count > 10 {
+            _ = store.expire(now: now, entriesMax: .max)
+        }
+        for key in dead.keys {
+            model.drop(key)
+        }
     }
 
     private mutating func read(_ key: TestKey) -> Bool {
@@ -221,8 +266,12 @@ private struct ModelRun {
         }
         var buffer = [UInt8](repeating: 0, count: 10_000)
         let result = buffer.withUnsafeMutableBytes { store.copy(key.id, key.bytes, into: $0, now: now) }
-        guard let expected else { return agree(result, .miss, "copy") }
-        guard expected.info.valueBytes <= buffer.count else { return agree(result, .tooSmall(expected.info), "copy") }
+        guard let expected else {
+            return agree(result, .miss, "copy")
+        }
+        guard expected.info.valueBytes <= buffer.count else {
+            return agree(result, .tooSmall(expected.info), "copy")
+        }
         let last = expected.info.valueBytes > 0 ? buffer[expected.info.valueBytes - 1] : expected.fill
         return agree(result, .hit(expected.info), "copy") && agree(last, expected.fill, "last byte")
     }
@@ -230,7 +279,9 @@ private struct ModelRun {
     /// Returns what the store has evicted. With exact LRU the number is enough, because the model can predict the victims.
     private func evictions(since before: Int, sparing spared: TestKey?) -> StoreModel.Evictions {
         let count = store.memory.evictions - before
-        if isExact || count == 0 { return .leastRecent(count) }
+        if isExact || count == 0 {
+            return .leastRecent(count)
+        }
         let evicted = model.entries.keys.filter { $0 != spared && store.storedInfo($0.id, $0.bytes) == nil }
         if evicted.count != count {
             Issue.record("\(evicted.count) entries are missing, \(count) evicted, step \(step). PEERCACHE_SEED=\(seed)")
@@ -249,7 +300,11 @@ private struct ModelRun {
         let cache = caches[pick(caches.count)]
         let quota = pick(3) == 0 ? nil : 1 << 20 + pick(1 << 20)
         let before = store.memory.evictions
-        do { try store.setQuota(cache, quota) } catch { return agree("\(error)", "", "quota") }
+        do {
+            try store.setQuota(cache, quota)
+        } catch {
+            return agree("\(error)", "", "quota")
+        }
         model.evict(evictions(since: before, sparing: nil), sparing: nil)
         quotas[cache] = quota
         return quotasAreRespected()
@@ -258,7 +313,8 @@ private struct ModelRun {
     /// Changes the memory limit. Does nothing in runs whose store is so large that it never evicts.
     private mutating func changeLimit() -> Bool {
         guard limit < 8 << 20 else { return true }
-        let (bytes, before) = (2 << 20 + pick(2 << 20), store.memory.evictions)
+        let bytes = 2 << 20 + pick(2 << 20)
+        let before = store.memory.evictions
         store.setLimit(bytes)
         model.limit = bytes
         return sweep(evictionsBefore: before) && agree(store.memory.usedBytes <= bytes, true, "bytes above a lowered limit")
@@ -266,7 +322,8 @@ private struct ModelRun {
 
     private mutating func expireAndSweep() -> Bool {
         _ = store.expire(now: now, entriesMax: .max)
-        let (now, cleared) = (now, model)
+        let now = now
+        let cleared = model
         model.dropAll { _, entry in cleared.isDead(entry, now) }
         if pick(2) == 0 {
             return sweep(evictionsBefore: store.memory.evictions)
@@ -275,7 +332,8 @@ private struct ModelRun {
     }
 
     private mutating func sweep(evictionsBefore before: Int) -> Bool {
-        let (left, cleared) = (store.sweep(now: now, bytesMax: .max), model)
+        let left = store.sweep(now: now, bytesMax: .max)
+        let cleared = model
         if isExact || model.entries.allSatisfy({ !cleared.isCleared($0.key, $0.value) }) {
             model.evict(evictions(since: before, sparing: nil), sparing: nil)
         } else if store.memory.evictions > before {
@@ -284,7 +342,9 @@ private struct ModelRun {
             guard agree(evicted.count <= store.memory.evictions - before, true, "evictions of a sweep") else { return false }
             model.evict(.keys(Array(evicted.keys)), sparing: nil)
         }
-        while model.hasTooManyTombstones, let key = model.oldest(tombstones: true, sparing: nil) { model.drop(key) }
+        while model.hasTooManyTombstones, let key = model.oldest(tombstones: true, sparing: nil) {
+            model.drop(key)
+        }
         model.dropAll { key, entry in cleared.isCleared(key, entry) }
         return agree(left, false, "work left after an unbounded sweep")
     }
@@ -301,10 +361,13 @@ private struct ModelRun {
     }
 
     private mutating func iterate(_ slot: Slot) -> Bool {
-        let (now, before) = (now, model)
+        let now = now
+        let before = model
         model.dropAll { key, entry in key.id.slot == slot && (before.isDead(entry, now) || before.isCleared(key, entry)) }
         var seen: [TestKey: EntryInfo] = [:]
-        var (last, isOrdered, repeats) = (UInt64(0), true, 0)
+        var last = UInt64(0)
+        var isOrdered = true
+        var repeats = 0
         let valueBytesMax = pick(40_000)
         for bucket in BucketIndex.all(of: slot) {
             _ = store.readBucket(bucket, now: now, valueBytesMax: { valueBytesMax }) { id, key, info, value in
@@ -312,7 +375,9 @@ private struct ModelRun {
                 isOrdered = isOrdered && (info.valueBytes > valueBytesMax ? value == nil : value?.count == info.valueBytes)
                 last = id.hash
                 let key = TestKey(String(decoding: key, as: UTF8.self), hash: id.hash, cache: id.cache)
-                if seen.updateValue(info, forKey: key) != nil { repeats += 1 }
+                if seen.updateValue(info, forKey: key) != nil {
+                    repeats += 1
+                }
             }
         }
         var expected: [TestKey: EntryInfo] = [:]

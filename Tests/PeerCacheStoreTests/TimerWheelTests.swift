@@ -21,10 +21,12 @@ import PeerCacheTestTraits
 
     @Test func massExpiryIsReturnedInBoundedSlices() {
         var run = WheelRun(seed: 1, entries: 100_000)
-        for handle in 0..<100_000 { run.insert(handle, after: UInt32(1000 + handle % 16)) }
+        for handle in 0..<100_000 {
+            run.insert(handle, after: UInt32(1000 + handle % 16))
+        }
         run.now &+= 2000
         var calls = 0
-        while calls < 10_000, case let (due, isPaused) = run.collect(budget: 100), !due.isEmpty || isPaused {
+        while calls < 10_000, case (let due, let isPaused) = run.collect(budget: 100), !due.isEmpty || isPaused {
             #expect(due.count <= 100)
             calls += 1
         }
@@ -60,7 +62,9 @@ private struct WheelRun {
     var wheelCount: Int { wheel.count }
 
     /// Returns an entry's handle, which is its offset divided by 16.
-    private func handle(_ number: Int) -> UInt32 { UInt32((number + 1) * 3) }
+    private func handle(_ number: Int) -> UInt32 {
+        UInt32((number + 1) * 3)
+    }
 
     mutating func insert(_ number: Int, after ticks: UInt32) {
         let expiry = now &+ ticks
@@ -70,29 +74,39 @@ private struct WheelRun {
     }
 
     mutating func collect(budget: Int) -> (due: [Int], isPaused: Bool) {
-        var (due, left) = ([Int](), budget)
+        var due = [Int]()
+        var left = budget
         while true {
             switch wheel.next(now: Tick(now), scansLeft: &left, entries) {
-            case .due(let handle): due.append(Int(handle) / 3 - 1)
-            case .nothing: return (due, false)
-            case .paused: return (due, true)
+            case .due(let handle):
+                due.append(Int(handle) / 3 - 1)
+            case .nothing:
+                return (due, false)
+            case .paused:
+                return (due, true)
             }
         }
     }
 
-    private func isDue(_ expiry: UInt32) -> Bool { Int32(bitPattern: now &- expiry) >= 0 }
+    private func isDue(_ expiry: UInt32) -> Bool {
+        Int32(bitPattern: now &- expiry) >= 0
+    }
 
     mutating func step() -> String? {
         switch Int.random(in: 0..<100, using: &random) {
         case 0..<50:
             let number = Int.random(in: 0..<count, using: &random)
-            if expiries.removeValue(forKey: number) != nil { wheel.remove(handle(number), entries) }
+            if expiries.removeValue(forKey: number) != nil {
+                wheel.remove(handle(number), entries)
+            }
             let bits = Int.random(in: 0..<31, using: &random)
             let ticks = UInt32.random(in: 1...max(1, (1 << bits) - (bits == 30 ? 1 << 20 : 0)), using: &random)
             insert(number, after: ticks)
         case 50..<60:
             let number = Int.random(in: 0..<count, using: &random)
-            if expiries.removeValue(forKey: number) != nil { wheel.remove(handle(number), entries) }
+            if expiries.removeValue(forKey: number) != nil {
+                wheel.remove(handle(number), entries)
+            }
         case 60..<90:
             // Usually advance a little, but sometimes by hours, weeks or more than a year.
             let bits = [0, 3, 6, 7, 12, 18, 24, 29].randomElement(using: &random) ?? 0
@@ -100,22 +114,37 @@ private struct WheelRun {
             // Collect the due entries in small batches, as the store does. Replace an entry between the batches.
             for _ in 0..<2 {
                 let (due, isPaused) = collect(budget: Int.random(in: 0..<20, using: &random))
-                if let problem = remove(due) { return problem }
-                if !isPaused { break }
-                if let number = expiries.keys.min() { if let problem = replace(number) { return problem } }
+                if let problem = remove(due) {
+                    return problem
+                }
+                if !isPaused {
+                    break
+                }
+                if let number = expiries.keys.min() {
+                    if let problem = replace(number) {
+                        return problem
+                    }
+                }
             }
             for _ in 0..<2 {  // Collect twice, because the first call may only finish a paused pass for an earlier time.
                 let (due, _) = collect(budget: .max)
-                if let problem = remove(due) { return problem }
+                if let problem = remove(due) {
+                    return problem
+                }
             }
-            if let late = expiries.first(where: { isDue($0.value) }) { return "\(late.key) is late by \(now &- late.value)" }
+            if let late = expiries.first(where: { isDue($0.value) }) {
+                return "\(late.key) is late by \(now &- late.value)"
+            }
         case 90..<95:
             let before = now
             now &-= UInt32.random(in: 0..<100, using: &random)
             let (due, _) = collect(budget: .max)
             now = before
-            if !due.isEmpty { return "an entry was due after the clock moved backwards" }
-        default: return wheel.check(entries)
+            if !due.isEmpty {
+                return "an entry was due after the clock moved backwards"
+            }
+        default:
+            return wheel.check(entries)
         }
         return wheel.count == expiries.count ? nil : "\(wheel.count) in the wheel, \(expiries.count) in the list"
     }
@@ -129,8 +158,12 @@ private struct WheelRun {
 
     private mutating func remove(_ due: [Int]) -> String? {
         for number in due {
-            guard let expiry = expiries.removeValue(forKey: number) else { return "\(number) was returned twice" }
-            if !isDue(expiry) { return "\(number) is early by \(expiry &- now)" }
+            guard let expiry = expiries.removeValue(forKey: number) else {
+                return "\(number) was returned twice"
+            }
+            if !isDue(expiry) {
+                return "\(number) is early by \(expiry &- now)"
+            }
         }
         return nil
     }

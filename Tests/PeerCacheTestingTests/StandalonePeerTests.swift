@@ -15,7 +15,11 @@ import PeerCacheTestTraits
 
     @Test func valuesExpireWhenTheClockAdvances() async throws {
         let users = try CachePeer.alone(clock: clock).cache(
-            "users", key: Int.self, value: String.self, options: .init(ttl: .seconds(60)))
+            "users",
+            key: Int.self,
+            value: String.self,
+            options: .init(ttl: .seconds(60))
+        )
         try await users.set(1, "Ada")
         try await users.set(2, "Grace", ttl: .seconds(3600))
         clock.advance(by: .seconds(59))
@@ -39,7 +43,9 @@ import PeerCacheTestTraits
             return key < 0 ? nil : key * key
         }
         #expect(peer.readiness.isReady, "\(peer.readiness.reasons)")
-        for _ in 0..<2 { try await squares.expect(4, 16) }
+        for _ in 0..<2 {
+            try await squares.expect(4, 16)
+        }
         #expect(loads.withLock { $0 } == 1)
         #expect(try await squares.getMany([1, 2, -3]) == [1: 1, 2: 4])
         try await squares.set(5, 7)
@@ -64,7 +70,9 @@ import PeerCacheTestTraits
             return ""
         }
         async let failure = expectError(.loadTimedOut) { _ = try await slow.get(1) }
-        for await _ in started { break }
+        for await _ in started {
+            break
+        }
         clock.advance(by: .seconds(10))
         _ = try await failure
     }
@@ -72,7 +80,10 @@ import PeerCacheTestTraits
     @Test func staleValuesAreServedWhileTheSourceFails() async throws {
         let isOnline = Lock(true)
         let prices = try CachePeer.alone(clock: clock).cache(
-            "prices", key: String.self, value: Int.self, options: .init(ttl: .seconds(60), staleFor: .seconds(600), absentFor: .seconds(5))
+            "prices",
+            key: String.self,
+            value: Int.self,
+            options: .init(ttl: .seconds(60), staleFor: .seconds(600), absentFor: .seconds(5))
         ) { name in
             guard isOnline.withLock(\.self) else { throw Offline() }
             return name == "lamp" ? 20 : nil
@@ -96,7 +107,11 @@ import PeerCacheTestTraits
         try await cache.set(1, "before")
         try await withGracefulShutdown(peer) {
             try await eventually("the peer is running") {
-                if case .alone(isRun: true) = peer.cluster.lifecycle.currentPhase { true } else { false }
+                if case .alone(isRun: true) = peer.cluster.lifecycle.currentPhase {
+                    true
+                } else {
+                    false
+                }
             }
             try await expectError(.alreadyRunning) { try await peer.run() }
             try await cache.expect(1, "before")
@@ -107,7 +122,11 @@ import PeerCacheTestTraits
     /// On a standalone peer, a strict cache needs no other voters but still rejects the operations that strict caches do not support.
     @Test func strictCachesWork() async throws {
         let stock = try CachePeer.alone().cache(
-            "stock", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
+            "stock",
+            key: Int.self,
+            value: Int.self,
+            options: .init(copies: 3, readFrom: 2, ackedBy: 2)
+        )
         try await stock.set(1, 5)
         try await stock.expect(1, 5)
         try await expectError(.invalidConfiguration) { _ = try await stock.update(1) { $0 } }
@@ -125,9 +144,14 @@ import PeerCacheTestTraits
         weak var store: ByteStore?
         do {
             let cache = try CachePeer.alone(clock: clock).cache(
-                "c", key: Int.self, value: Int.self, options: .init(loadTimeout: .milliseconds(20))
+                "c",
+                key: Int.self,
+                value: Int.self,
+                options: .init(loadTimeout: .milliseconds(20))
             ) { key in
-                if key == 0 { try await Task.sleep(for: .seconds(3600)) }
+                if key == 0 {
+                    try await Task.sleep(for: .seconds(3600))
+                }
                 return key
             }
             store = cache.untyped.store

@@ -15,17 +15,25 @@ import PeerCacheTestTraits
         try await withTestCluster(count, prepare: { _ = Self.cache($0) }, body)
     }
 
-    private func caches(_ cluster: TestCluster) -> [Cache<Int, String>] { cluster.peers.map(Self.cache) }
+    private func caches(_ cluster: TestCluster) -> [Cache<Int, String>] {
+        cluster.peers.map(Self.cache)
+    }
 
     private func expect(_ caches: [Cache<Int, String>], _ keys: Range<Int>, _ value: String?) async throws {
-        for cache in caches { for key in keys { try await cache.expect(key, value) } }
+        for cache in caches {
+            for key in keys {
+                try await cache.expect(key, value)
+            }
+        }
     }
 
     @Test func peersShareValuesAndTime() async throws {
         try await withCluster(of: 3) { cluster in
             #expect(cluster.peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 })
             let caches = caches(cluster)
-            for key in 0..<20 { try await caches[key % 3].set(key, "v") }
+            for key in 0..<20 {
+                try await caches[key % 3].set(key, "v")
+            }
             try await expect(caches, 0..<20, "v")
             cluster.clock.advance(by: .seconds(600))
             try await expect(caches, 0..<20, nil)
@@ -36,7 +44,9 @@ import PeerCacheTestTraits
 
     @Test func valuesSurviveJoinStopAndKill() async throws {
         try await withCluster(of: 2) { cluster in
-            for key in 0..<50 { try await caches(cluster)[0].set(key, "v") }
+            for key in 0..<50 {
+                try await caches(cluster)[0].set(key, "v")
+            }
             let third = try await cluster.join()
             #expect(cluster.peers.count == 3 && cluster.peers[2] === third)
             try await expect(caches(cluster), 0..<50, "v")
@@ -59,27 +69,41 @@ import PeerCacheTestTraits
             try await expect(caches, 0..<10, nil)
             try await cluster.divide([cluster.peers[0]])
             #expect(cluster.peers.map { $0.snapshot().memberCount } == [1, 2, 2])
-            for key in 0..<10 { try await caches[0].set(key, "one") }
+            for key in 0..<10 {
+                try await caches[0].set(key, "one")
+            }
             try await expect(Array(caches[1...]), 0..<10, nil)
-            for key in 0..<10 { try await caches[1].set(key, "two") }
+            for key in 0..<10 {
+                try await caches[1].set(key, "two")
+            }
             try await expect([caches[2]], 0..<10, "two")
             try await cluster.heal()
             #expect(cluster.peers.map { $0.snapshot().memberCount } == [3, 3, 3])
             // The later writes win.
-            for cache in caches { for key in 0..<10 { #expect(try await cache.get(key) != "one", "key \(key)") } }
+            for cache in caches {
+                for key in 0..<10 {
+                    #expect(try await cache.get(key) != "one", "key \(key)")
+                }
+            }
         }
     }
 
     @Test func aPausedPeerIsReplacedAndComesBack() async throws {
         try await withCluster(of: 3) { cluster in
             let caches = caches(cluster)
-            for key in 0..<20 { try await caches[0].set(key, "v") }
+            for key in 0..<20 {
+                try await caches[0].set(key, "v")
+            }
             let paused = cluster.peers[2]
             try await cluster.pause(paused)
             // No read may miss while the cluster detects the pause.
-            while cluster.peers[0].snapshot().memberCount > 2 { try await expect(Array(caches[..<2]), 0..<20, "v") }
+            while cluster.peers[0].snapshot().memberCount > 2 {
+                try await expect(Array(caches[..<2]), 0..<20, "v")
+            }
             try await expect(Array(caches[..<2]), 0..<20, "v")
-            for key in 0..<20 { try await caches[0].set(key, "w") }
+            for key in 0..<20 {
+                try await caches[0].set(key, "w")
+            }
             try await cluster.resume(paused)
             try await expect(caches, 0..<20, "w")
         }

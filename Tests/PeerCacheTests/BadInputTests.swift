@@ -28,7 +28,9 @@ import PeerCacheTestTraits
     /// The error for too many caches must state the limit once and suggest a remedy.
     @Test func exceedingTheCacheLimitSuggestsARemedy() async throws {
         let peer = try CachePeer(configuration: testConfiguration())
-        for number in 0..<4096 { _ = peer.cache("tenant \(number)", key: Int.self, value: String.self) }
+        for number in 0..<4096 {
+            _ = peer.cache("tenant \(number)", key: Int.self, value: String.self)
+        }
         let cache = peer.cache("one more", key: Int.self, value: String.self)
         let error = try await expectError(.invalidConfiguration) { _ = try await cache.get(1) }
         let text = error.map { "\($0)" } ?? ""
@@ -125,11 +127,15 @@ import PeerCacheTestTraits
             let texts = peers[0].cache("c", key: Int.self, value: String.self)
             let local = peers[0].cache("c", key: Int.self, value: Int.self)
             let remote = peers[1].cache("c", key: Int.self, value: Int.self)
-            for id in 0..<50 { try? await texts.set(id, "text") }
+            for id in 0..<50 {
+                try? await texts.set(id, "text")
+            }
             try await expectError(.incompatibleCache) { _ = try await local.get(1) }
             var refused = 0
             for id in 0..<50 {
-                do { #expect(try await value(remote, id) == nil) } catch let error as PeerCacheError {
+                do {
+                    #expect(try await value(remote, id) == nil)
+                } catch let error as PeerCacheError {
                     #expect(error.code == .incompatibleCache)
                     refused += 1
                 }
@@ -139,18 +145,24 @@ import PeerCacheTestTraits
         }
     }
 
-    private func value(_ cache: Cache<Int, Int>, _ id: Int) async throws -> Int? { try await cache.get(id) }
+    private func value(_ cache: Cache<Int, Int>, _ id: Int) async throws -> Int? {
+        try await cache.get(id)
+    }
 
     @Test func undecodableValueIsReloaded() async throws {
         struct Broken: Error {}
         let isBroken = Lock(true)
         let loads = Lock(0)
         let codec = ValueCodec<String>(
-            name: "fragile", encode: { ByteBuffer(string: $0) },
+            name: "fragile",
+            encode: { ByteBuffer(string: $0) },
             decode: { buffer in
-                if isBroken.withLock({ $0 }) && buffer.readableBytes == 3 { throw Broken() }
+                if isBroken.withLock({ $0 }) && buffer.readableBytes == 3 {
+                    throw Broken()
+                }
                 return String(buffer: buffer)
-            })
+            }
+        )
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
                 peer.cache("c", key: Int.self, value: String.self, codec: codec, options: .init(nearFor: .zero)) { id in
@@ -158,9 +170,15 @@ import PeerCacheTestTraits
                     return "loaded \(id)"
                 }
             }
-            for id in 0..<20 { try await caches[0].set(id, "bad") }
-            for id in 0..<20 { try await caches[id % 2].expect(id, "loaded \(id)") }
-            for id in 0..<20 { try await caches[(id + 1) % 2].expect(id, "loaded \(id)") }
+            for id in 0..<20 {
+                try await caches[0].set(id, "bad")
+            }
+            for id in 0..<20 {
+                try await caches[id % 2].expect(id, "loaded \(id)")
+            }
+            for id in 0..<20 {
+                try await caches[(id + 1) % 2].expect(id, "loaded \(id)")
+            }
             #expect(loads.withLock { $0 } == 20)
         }
     }
@@ -175,12 +193,15 @@ import PeerCacheTestTraits
                     throw NoDatabase()
                 }
             }
-            var local = 0, remote = 0
+            var local = 0
+            var remote = 0
             for id in 0..<20 {
                 do {
                     _ = try await caches[0].get(id)
                     Issue.record("no error")
-                } catch is NoDatabase { local += 1 } catch let error as PeerCacheError {
+                } catch is NoDatabase {
+                    local += 1
+                } catch let error as PeerCacheError {
                     #expect(error.code == .loadFailed && error.message.contains("NoDatabase"))
                     remote += 1
                 }
@@ -195,12 +216,15 @@ import PeerCacheTestTraits
     @Test func cancellationErrorFromLoaderIsAnOrdinaryFailure() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) { (_: Int) -> String? in throw CancellationError() } }
-            var local = 0, remote = 0
+            var local = 0
+            var remote = 0
             for id in 0..<20 {
                 do {
                     _ = try await caches[0].get(id)
                     Issue.record("no error")
-                } catch is CancellationError { local += 1 } catch let error as PeerCacheError {
+                } catch is CancellationError {
+                    local += 1
+                } catch let error as PeerCacheError {
                     #expect(error.code == .loadFailed && error.message.contains("CancellationError"))
                     remote += 1
                 }
@@ -210,7 +234,8 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [1 << 20, 8 << 20]) func oversizedLoadedValueIsReturnedAndLogged(valueBytesMax: Int) async throws {
-        let log = RecordedLog(), size = 3 << 20
+        let log = RecordedLog()
+        let size = 3 << 20
         let configuration = testConfiguration {
             $0.limits.valueBytesMax = valueBytesMax
             $0.logger = log.logger
@@ -219,7 +244,9 @@ import PeerCacheTestTraits
         let advice = valueBytesMax < 1_500_000 ? "raise `limits.valueBytesMax`" : "raise `memory`"
         try await withRunningPeer(configuration) { peer in
             let cache = peer.cache("pages", key: Int.self, value: [UInt8].self) { _ in [UInt8](repeating: 7, count: size) }
-            for _ in 0..<3 { #expect(try await cache.get(1)?.count == size) }
+            for _ in 0..<3 {
+                #expect(try await cache.get(1)?.count == size)
+            }
             #expect(log.lines.filter { $0.contains("warning") && $0.contains("pages") && $0.contains(advice) }.count == 1)
             #expect(cache.untyped.counters.value(.valuesTooLarge) == 3)
             let error = try await expectError(.valueTooLarge) { try await cache.set(1, [UInt8](repeating: 7, count: size)) }
@@ -231,7 +258,8 @@ import PeerCacheTestTraits
     @Test(arguments: [nil, .zero, .milliseconds(20)] as [Duration?]) func oversizedReloadRemovesTheCachedValue(
         softTimeout: Duration?
     ) async throws {
-        let clock = ManualClock(), size = Lock(10)
+        let clock = ManualClock()
+        let size = Lock(10)
         let peer = try CachePeer.alone(clock: clock) { $0.limits.valueBytesMax = 1_000 }
         let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(86_400), softTimeout: softTimeout)
         let cache = peer.cache("reports", key: Int.self, value: [UInt8].self, options: options) { _ in
@@ -254,7 +282,9 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].set(key, long) }
-                for cache in caches { try await eventually("the previous value is removed") { try await cache.get(key) == nil } }
+                for cache in caches {
+                    try await eventually("the previous value is removed") { try await cache.get(key) == nil }
+                }
                 // A failed update leaves the value unchanged.
                 try await caches[0].set(key, "old")
                 try await expectError(.valueTooLarge) { try await caches[key % 2].update(key) { $0 = long } }
@@ -295,10 +325,14 @@ import PeerCacheTestTraits
             for (id, ttl) in ttls.enumerated() {
                 try await caches[0].set(id, "old")
                 try await caches[id % 2].set(id, "new", ttl: ttl)
-                for cache in caches { try await cache.expect(id, nil) }
+                for cache in caches {
+                    try await cache.expect(id, nil)
+                }
             }
             try await caches[1].set(9, "long", ttl: .seconds(Int64.max))
-            for cache in caches { try await cache.expect(9, "long") }
+            for cache in caches {
+                try await cache.expect(9, "long")
+            }
         }
     }
 }

@@ -10,12 +10,19 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ByteCacheTests {
-    private func key(_ id: Int) -> [UInt8] { Array("key \(id)".utf8) }
+    private func key(_ id: Int) -> [UInt8] {
+        Array("key \(id)".utf8)
+    }
 
     /// The connection closes while a transaction is validating its snapshot. The owner may still be running, so another transaction may
     /// have written the key. The validation must therefore fail.
     @Test func snapshotIsInvalidIfTheConnectionClosesDuringValidation() async throws {
-        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(30)) }) { peer in
+        try await withRunningPeer(
+            testConfiguration {
+                $0.identity.weight = 0
+                $0.requestTimeout = .seconds(30)
+            }
+        ) { peer in
             _ = peer.cache("c", key: String.self, value: String.self)
             let closes = Lock(false)
             let answer: ScriptedPeer.Responder = { request, connection in

@@ -12,11 +12,15 @@ import PeerCacheTestTraits
 
     @Test func valueLoadedOnceIsReadableOnEveryPeer() async throws {
         let rows = Rows()
-        for id in 0..<300 { rows.set(id, "row \(id)") }
+        for id in 0..<300 {
+            rows.set(id, "row \(id)")
+        }
         try await withCluster(of: 3) { peers in
             let caches = caches(peers, rows)
             for id in 0..<300 {
-                for cache in caches { try await cache.expect(id, "row \(id)") }
+                for cache in caches {
+                    try await cache.expect(id, "row \(id)")
+                }
             }
             #expect(rows.queries == 300)
             try await caches[0].expect(999, nil)
@@ -34,8 +38,12 @@ import PeerCacheTestTraits
                 }
             }
             try await withThrowingTaskGroup(of: String?.self) { group in
-                for index in 0..<300 { group.addTask { try await caches[index % 3].get("k") } }
-                for try await value in group { #expect(value == "value of k") }
+                for index in 0..<300 {
+                    group.addTask { try await caches[index % 3].get("k") }
+                }
+                for try await value in group {
+                    #expect(value == "value of k")
+                }
             }
         }
         #expect(loads.withLock { $0 } == 1)
@@ -48,12 +56,18 @@ import PeerCacheTestTraits
             let caches = caches(peers, rows, .init(nearFor: .zero))
             for id in 0..<100 {
                 rows.set(id, "old")
-                for cache in caches { try await cache.expect(id, "old") }
+                for cache in caches {
+                    try await cache.expect(id, "old")
+                }
                 try await caches[id % 3].set(id, "new \(id)")
-                for cache in caches { try await cache.expect(id, "new \(id)") }
+                for cache in caches {
+                    try await cache.expect(id, "new \(id)")
+                }
                 rows.set(id, nil)
                 try await caches[(id + 1) % 3].remove(id)
-                for cache in caches { try await cache.expect(id, nil) }
+                for cache in caches {
+                    try await cache.expect(id, nil)
+                }
             }
         }
     }
@@ -65,10 +79,14 @@ import PeerCacheTestTraits
             let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: options) }
             for id in 0..<50 {
                 try await caches[0].set(id, "old")
-                for cache in caches { try await cache.expect(id, "old") }
+                for cache in caches {
+                    try await cache.expect(id, "old")
+                }
                 try await caches[1].set(id, "new")
                 try await caches[1].expect(id, "new")
-                for cache in caches { try await eventually("key \(id)") { try await cache.get(id) == "new" } }
+                for cache in caches {
+                    try await eventually("key \(id)") { try await cache.get(id) == "new" }
+                }
             }
         }
     }
@@ -83,7 +101,9 @@ import PeerCacheTestTraits
             }
             try await caches[1].removeAll()
             for id in 0..<200 {
-                for cache in caches { try await cache.expect(id, nil) }
+                for cache in caches {
+                    try await cache.expect(id, nil)
+                }
                 try await others[0].expect(id, "b")
             }
             try await caches[0].set(1, "again")
@@ -93,7 +113,9 @@ import PeerCacheTestTraits
 
     @Test func getManyQueriesEachOwnerAndLoadsMisses() async throws {
         let rows = Rows()
-        for id in 0..<2000 where id % 10 != 0 { rows.set(id, "row \(id)") }
+        for id in 0..<2000 where id % 10 != 0 {
+            rows.set(id, "row \(id)")
+        }
         try await withCluster(of: 3) { peers in
             let caches = caches(peers, rows)
             for cache in caches {
@@ -111,7 +133,9 @@ import PeerCacheTestTraits
             for (id, count) in [0, 1, 256 * 1024, 256 * 1024 + 1, 1_000_000, 8 << 20].enumerated() {
                 let value = (0..<count).map { UInt8(truncatingIfNeeded: $0 &* 31 &+ $0 >> 8) }
                 try await caches[0].set(id, value)
-                for cache in caches { try await cache.expect(id, value) }
+                for cache in caches {
+                    try await cache.expect(id, value)
+                }
                 let many = try await caches[1].getMany([id])
                 #expect(many[id] == value)
             }
@@ -122,12 +146,20 @@ import PeerCacheTestTraits
     /// Even a peer with little memory must be able to buffer the requests of a few dozen concurrent callers. An eighth of its memory would
     /// not be enough for those buffers.
     @Test func minimumMemoryHandlesOrdinaryTraffic() async throws {
-        try await withCluster(of: 2, configure: { ($0.memory, $0.requestTimeout) = (.megabytes(2), .seconds(30)) }) { peers in
+        try await withCluster(
+            of: 2,
+            configure: {
+                $0.memory = .megabytes(2)
+                $0.requestTimeout = .seconds(30)
+            }
+        ) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
             let value = [UInt8](repeating: 1, count: 10_000)
             for _ in 0..<20 {
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    for id in 0..<50 { group.addTask { try await caches[0].set(id, value) } }
+                    for id in 0..<50 {
+                        group.addTask { try await caches[0].set(id, value) }
+                    }
                     try await group.waitForAll()
                 }
             }

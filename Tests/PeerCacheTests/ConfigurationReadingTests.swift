@@ -58,7 +58,8 @@ import PeerCacheTestTraits
         defer { try? FileManager.default.removeItem(at: file) }
         let variables = ["PEERCACHE_SECRET_FILE": file.path, "PEERCACHE_SECRET": "of another program", "PEERCACHE_MINIMUM_PEERS": "2"]
         let found = try CachePeerConfiguration(
-            reading: ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: variables)))
+            reading: ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: variables))
+        )
         #expect("\(found.security as Any)".contains(#""0123456789abcdef""#) && found.minimumPeers == 2)
     }
 
@@ -83,7 +84,9 @@ import PeerCacheTestTraits
             // Reading succeeds if this version of swift-configuration splits lines at CRLF. Otherwise, the error must mention CRLF.
             let found = try CachePeerConfiguration(reading: reader)
             #expect(found.memory == .megabytes(128) && found.security != nil)
-        } catch { #expect(error.message.contains("CRLF") && !error.message.contains("0123456789abcdef"), "\(error)") }
+        } catch {
+            #expect(error.message.contains("CRLF") && !error.message.contains("0123456789abcdef"), "\(error)")
+        }
     }
 
     @Test func errorMessageOmitsTheSecret() throws {
@@ -91,7 +94,8 @@ import PeerCacheTestTraits
         #expect(
             try #require(error).message
                 == "PEERCACHE_SECRET has white space in it; expected at least 16 bytes without white space. "
-                + "To generate a value, run: openssl rand -hex 32")
+                + "To generate a value, run: openssl rand -hex 32"
+        )
     }
 }
 #endif

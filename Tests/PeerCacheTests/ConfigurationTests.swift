@@ -8,9 +8,17 @@ import PeerCacheTestTraits
 
 /// An event loop group on which NIOPosix cannot open sockets.
 private final class OtherGroup: EventLoopGroup {
-    func next() -> any EventLoop { MultiThreadedEventLoopGroup.singleton.next() }
-    func makeIterator() -> EventLoopIterator { MultiThreadedEventLoopGroup.singleton.makeIterator() }
-    func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) { callback(nil) }
+    func next() -> any EventLoop {
+        MultiThreadedEventLoopGroup.singleton.next()
+    }
+
+    func makeIterator() -> EventLoopIterator {
+        MultiThreadedEventLoopGroup.singleton.makeIterator()
+    }
+
+    func shutdownGracefully(queue: DispatchQueue, _ callback: @escaping @Sendable ((any Error)?) -> Void) {
+        callback(nil)
+    }
 }
 
 /// Every invalid configuration throws an error that names the property, its value and the remedy.
@@ -95,7 +103,10 @@ private final class OtherGroup: EventLoopGroup {
         ("loadTimeout is", CacheOptions(loadTimeout: .zero)),
     ]
 
-    @Test(arguments: invalidOptions) func invalidOptionsThrowAtStartupAndOnUse(_ message: String, _ options: CacheOptions)
+    @Test(arguments: invalidOptions) func invalidOptionsThrowAtStartupAndOnUse(
+        _ message: String,
+        _ options: CacheOptions
+    )
         async throws
     {
         let peer = try CachePeer(configuration: testConfiguration())
@@ -115,8 +126,11 @@ private final class OtherGroup: EventLoopGroup {
         #expect(error?.message.contains("strictResetAfter is nil") == true)
         let with = try CachePeer(
             configuration: testConfiguration {
-                ($0.minimumPeers, $0.strictResetAfter, $0.requestTimeout) = (2, .seconds(5), .milliseconds(50))
-            })
+                $0.minimumPeers = 2
+                $0.strictResetAfter = .seconds(5)
+                $0.requestTimeout = .milliseconds(50)
+            }
+        )
         try await expectError(.notRunning) {
             try await with.cache("c", key: Int.self, value: String.self, options: options).set(1, "x")
         }

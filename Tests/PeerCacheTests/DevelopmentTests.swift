@@ -17,13 +17,19 @@ import PeerCacheTestTraits
             }
         }
         try await withThrowingTaskGroup(of: Void.self) { group async throws in
-            for peer in peers { group.addTask { try await peer.run() } }
+            for peer in peers {
+                group.addTask { try await peer.run() }
+            }
             do {
                 try await eventually("all peers have joined") {
                     peers.allSatisfy { $0.readiness.isReady && $0.snapshot().members.count == 3 }
                 }
-            } catch { Issue.record("\(error): \(peers.map(\.readiness.reasons))") }
-            for cache in caches { #expect(try await cache.get(21) == 42) }
+            } catch {
+                Issue.record("\(error): \(peers.map(\.readiness.reasons))")
+            }
+            for cache in caches {
+                #expect(try await cache.get(21) == 42)
+            }
             group.cancelAll()
             while let _ = await group.nextResult() {}
         }

@@ -4,7 +4,9 @@ import Testing
 
 extension Duration {
     /// Stands for an application's own definition. The result is wrong, so that the test can tell which definition was called.
-    fileprivate static func hours(_ count: Double) -> Duration { .seconds(count) }
+    fileprivate static func hours(_ count: Double) -> Duration {
+        .seconds(count)
+    }
 }
 
 @Suite(.parallel) struct DurationUnitTests {

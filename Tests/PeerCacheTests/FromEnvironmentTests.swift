@@ -14,7 +14,11 @@ import Testing
     private func read(_ variables: [String: String], isReleaseBuild: Bool = false) throws -> CachePeerConfiguration {
         let environment = Dictionary(uniqueKeysWithValues: variables.map { ("PEERCACHE_" + $0.key, $0.value) })
         var configuration = try CachePeerConfiguration(
-            cluster: "shop", environment: environment, logger: log.logger, isReleaseBuild: isReleaseBuild)
+            cluster: "shop",
+            environment: environment,
+            logger: log.logger,
+            isReleaseBuild: isReleaseBuild
+        )
         configuration.eventLoopGroup = testEventLoopGroup()
         return configuration
     }
@@ -28,13 +32,19 @@ import Testing
     private func expectOneCluster(_ configurations: [CachePeerConfiguration]) async throws {
         let peers = try configurations.map { try CachePeer(configuration: $0) }
         let caches = peers.map { $0.cache("numbers", key: Int.self, value: Int.self) }
-        for peer in peers { try await peer.start() }
+        for peer in peers {
+            try await peer.start()
+        }
         try await eventually("all peers have joined") {
             peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == peers.count }
         }
         try await caches[0].set(1, 42)
-        for cache in caches { try await cache.expect(1, 42) }
-        for peer in peers { await peer.stop() }
+        for cache in caches {
+            try await cache.expect(1, 42)
+        }
+        for peer in peers {
+            await peer.stop()
+        }
     }
 
     @Test func withoutVariablesInstancesOnOneMachineFindEachOther() async throws {
@@ -56,7 +66,8 @@ import Testing
 
     @Test func onlyAReleaseBuildInDevelopmentModeWarns() async throws {
         func warningCount(_ configuration: CachePeerConfiguration) async throws -> Int {
-            let before = log.lines.count, peer = try CachePeer(configuration: configuration)
+            let before = log.lines.count
+            let peer = try CachePeer(configuration: configuration)
             try await peer.start()
             await peer.stop()
             return log.lines.dropFirst(before).count { $0.hasPrefix("warning Release build is in development mode") }

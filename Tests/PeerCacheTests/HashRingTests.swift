@@ -23,12 +23,18 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: seed)
         var names = (1...6).map { "node-\($0)" }
         var ring = HashRing()
-        for name in names { ring.add(name) }
+        for name in names {
+            ring.add(name)
+        }
         names.shuffle(using: &random)
         var other = HashRing()
         other.add("passing")
-        for name in names { other.add(name, weight: 3) }
-        for name in names.reversed() { other.add(name) }
+        for name in names {
+            other.add(name, weight: 3)
+        }
+        for name in names.reversed() {
+            other.add(name)
+        }
         other.remove("passing")
         #expect(other.nodes == ring.nodes)
         #expect(keys.allSatisfy { ring.nodes(forKey: $0, count: 3) == other.nodes(forKey: $0, count: 3) }, "seed \(seed)")
@@ -36,7 +42,9 @@ import PeerCacheTestTraits
 
     @Test func addingANodeMovesKeysOnlyToThatNode() {
         var ring = HashRing()
-        for number in 1...5 { ring.add("node-\(number)") }
+        for number in 1...5 {
+            ring.add("node-\(number)")
+        }
         let before = keys.map { ring.node(forKey: $0) }
         ring.add("new")
         let after = keys.map { ring.node(forKey: $0) }
@@ -62,7 +70,9 @@ import PeerCacheTestTraits
 
     @Test func nodesForKeyAreDistinctAndStartWithTheOwner() {
         var ring = HashRing(virtualNodes: 20)
-        for number in 1...4 { ring.add("node-\(number)") }
+        for number in 1...4 {
+            ring.add("node-\(number)")
+        }
         for key in keys.prefix(200) {
             let nodes = ring.nodes(forKey: key, count: 3)
             #expect(nodes.count == 3 && Set(nodes).count == 3 && nodes.first == ring.node(forKey: key))
@@ -73,7 +83,9 @@ import PeerCacheTestTraits
 
     @Test func stringKeyAndItsBytesMapToTheSameNode() {
         var ring = HashRing()
-        for number in 1...5 { ring.add("node-\(number)") }
+        for number in 1...5 {
+            ring.add("node-\(number)")
+        }
         for key in keys.prefix(50) {
             #expect(ring.node(forKey: Array(key.utf8)) == ring.node(forKey: key))
         }

@@ -19,8 +19,12 @@ import PeerCacheTestTraits
                 peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .seconds(3600))) { $0 < 100 ? "row \($0)" : nil }
             }
             for cache in caches {
-                for id in 0..<110 { _ = try await cache.get(id) }
-                for id in 0..<50 { _ = try await cache.get(id) }
+                for id in 0..<110 {
+                    _ = try await cache.get(id)
+                }
+                for id in 0..<50 {
+                    _ = try await cache.get(id)
+                }
             }
             let counters = peers.compactMap { $0.snapshot().caches["c"] }
             for counter in counters {
@@ -80,7 +84,9 @@ import PeerCacheTestTraits
     @Test func explainQueriesReplicasIfTheOwnerIsUnresponsive() async throws {
         try await withCluster(of: 1, configure: { $0.requestTimeout = .milliseconds(50) }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
-            for id in 0..<30 { try await cache.set(id, "v") }
+            for id in 0..<30 {
+                try await cache.set(id, "v")
+            }
             try await ScriptedPeer.join(peers[0], weight: 1) { unresponsive, _ in
                 try await eventually("the unresponsive peer owns slots") {
                     peers[0].snapshot().members.contains { $0.id == unresponsive.id.description && $0.ownedSlots > 0 }
@@ -89,7 +95,9 @@ import PeerCacheTestTraits
                 for id in 0..<30 {
                     let found = try await cache.explain(id)
                     #expect(found.isHeld && found.answeredBy == peers[0].id)
-                    if !found.isOwnedHere, found.description.contains("(unresponsive;") { unansweredCount += 1 }
+                    if !found.isOwnedHere, found.description.contains("(unresponsive;") {
+                        unansweredCount += 1
+                    }
                 }
                 #expect(unansweredCount > 0)
             }
@@ -101,7 +109,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2, configure: { $0.logger = log.logger }) { peers in
             _ = peers[1].cache("other", key: Int.self, value: Int.self)
             let other = peers[0].cache("other", key: Int.self, value: String.self)
-            for id in 0..<30 { try? await other.set(id, "text") }
+            for id in 0..<30 {
+                try? await other.set(id, "text")
+            }
             let warnings = log.lines.filter { $0.hasPrefix("warning Another peer uses") }
             #expect(warnings.count == 1, "\(warnings)")
             // The warning names the cache and the peer that uses it.
@@ -115,19 +125,23 @@ import PeerCacheTestTraits
         let log = RecordedLog()
         try await withRunningPeer(testConfiguration { $0.logger = log.logger }) { peer in
             try await ScriptedPeer.join(peer, weight: 0) { other, connection in
-                let name = Array("new".utf8), key = Array("k".utf8)
+                let name = Array("new".utf8)
+                let key = Array("k".utf8)
                 for id in 1..<10 as Range<UInt64> {
                     connection.post { _, frames in
                         name.withUnsafeBytes { name in
                             key.withUnsafeBytes { key in
                                 var request = WireRequest(kind: .get, cache: name)
-                                (request.id, request.key) = (id, key)
+                                request.id = id
+                                request.key = key
                                 frames.append(request)
                             }
                         }
                     }
                 }
-                func warnings() -> [String] { log.lines.filter { $0.hasPrefix("warning Another peer uses") } }
+                func warnings() -> [String] {
+                    log.lines.filter { $0.hasPrefix("warning Another peer uses") }
+                }
                 try await eventually("the warning is logged") { !warnings().isEmpty }
                 #expect(warnings().count == 1, "\(warnings())")
                 #expect(["not registered here", "cache\": new", other.id.description].allSatisfy { warnings()[0].contains($0) })
@@ -136,7 +150,9 @@ import PeerCacheTestTraits
     }
 
     @Test func isolationLogListsUnreachableMembers() {
-        let log = RecordedLog(), me = PeerID(high: 0, low: 1), now = ClusterClock.wallMilliseconds
+        let log = RecordedLog()
+        let me = PeerID(high: 0, low: 1)
+        let now = ClusterClock.wallMilliseconds
         func member(_ number: UInt16, _ status: MemberStatus, secondsAgo: UInt64 = 0) -> Member {
             let record = MemberRecord(id: PeerID(high: 0, low: UInt64(number)), address: PeerAddress(host: "10.0.0.\(number)", port: 7600))
             return Member(record, status: status, since: secondsAgo == 0 ? 0 : (now - secondsAgo * 1000) << 16)

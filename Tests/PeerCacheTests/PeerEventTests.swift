@@ -19,14 +19,19 @@ private final class EventRecorder: Sendable {
             let peer = try CachePeer(configuration: testConfiguration())
             for recorder in recorders {
                 let events = peer.events
-                group.addTask { for await event in events { recorder.events.withLock { $0.append(event) } } }
+                group.addTask {
+                    for await event in events {
+                        recorder.events.withLock { $0.append(event) }
+                    }
+                }
             }
             let running = Task { try await peer.run() }
             defer { running.cancel() }
             try await eventually("peer listens") { peer.address != nil }
             try await withThrowingTaskGroup(of: Void.self) { inner in
                 let second = try CachePeer(
-                    configuration: testConfiguration(seeds: [peer.address ?? ""]) { $0.identity.name = "second" })
+                    configuration: testConfiguration(seeds: [peer.address ?? ""]) { $0.identity.name = "second" }
+                )
                 id = second.id
                 inner.addTask { try await second.run() }
                 try await eventually("two members") { peer.snapshot().memberCount == 2 }
@@ -42,7 +47,15 @@ private final class EventRecorder: Sendable {
         }
         let both = recorders.map { $0.events.withLock { $0 } }
         #expect(both[0] == both[1])
-        guard case .joined(let member)? = both[0].first(where: { if case .joined = $0 { true } else { false } }) else {
+        guard
+            case .joined(let member)? = both[0].first(where: {
+                if case .joined = $0 {
+                    true
+                } else {
+                    false
+                }
+            })
+        else {
             Issue.record("no joined event: \(both[0])")
             return
         }
@@ -51,7 +64,8 @@ private final class EventRecorder: Sendable {
 
     @Test func slowSubscriberGetsASnapshotInsteadOfDroppedEvents() async {
         let broadcast = EventBroadcast()
-        let slow = broadcast.subscribe(), member = PeerEvent.Member(id: "1", address: "10.0.0.1:7600", name: "", zone: "")
+        let slow = broadcast.subscribe()
+        let member = PeerEvent.Member(id: "1", address: "10.0.0.1:7600", name: "", zone: "")
         let snapshotCount = Lock(0)
         for number in 0..<1030 {
             broadcast.send(.placementChanged(digest: UInt64(number))) {
@@ -63,7 +77,9 @@ private final class EventRecorder: Sendable {
         #expect(snapshotCount.withLock { $0 } == 1)
         var iterator = slow.makeAsyncIterator()
         #expect(await iterator.next() == .snapshot([member]))
-        for number in 1024..<1030 { #expect(await iterator.next() == .placementChanged(digest: UInt64(number))) }
+        for number in 1024..<1030 {
+            #expect(await iterator.next() == .placementChanged(digest: UInt64(number)))
+        }
         broadcast.send(.isolated) { [] }
         broadcast.finish()
         #expect(await iterator.next() == .isolated)
@@ -77,7 +93,9 @@ private final class EventRecorder: Sendable {
         struct EventLogger: Service {
             let events: AsyncStream<PeerEvent>
 
-            func run() async { for await _ in events {} }
+            func run() async {
+                for await _ in events {}
+            }
         }
         let peer = try CachePeer(configuration: testConfiguration())
         let services = ServiceGroup(services: [peer, EventLogger(events: peer.events)], logger: testConfiguration().logger)

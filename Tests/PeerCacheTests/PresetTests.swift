@@ -18,16 +18,24 @@ import Testing
 
     @Test(arguments: [CacheOptions.cacheOnly(), .sessions(ttl: .seconds(3_600))])
     func updatesSurviveACrash(options: CacheOptions) async throws {
-        @Sendable func counters(_ peer: CachePeer) -> Cache<Int, Int> { peer.cache("c", key: Int.self, value: Int.self, options: options) }
+        @Sendable func counters(_ peer: CachePeer) -> Cache<Int, Int> {
+            peer.cache("c", key: Int.self, value: Int.self, options: options)
+        }
         try await withTestCluster(3, prepare: { _ = counters($0) }) { cluster in
-            for key in 0..<30 { try await counters(cluster.peers[0]).update(key) { $0 = key } }
+            for key in 0..<30 {
+                try await counters(cluster.peers[0]).update(key) { $0 = key }
+            }
             try await cluster.kill(cluster.peers[0])
-            for key in 0..<30 { try await counters(cluster.peers[0]).expect(key, key) }
+            for key in 0..<30 {
+                try await counters(cluster.peers[0]).expect(key, key)
+            }
         }
     }
 
     @Test func strictPresetSelectsAStrictCache() async throws {
-        @Sendable func carts(_ peer: CachePeer) -> Cache<Int, Int> { peer.cache("c", key: Int.self, value: Int.self, options: .strict) }
+        @Sendable func carts(_ peer: CachePeer) -> Cache<Int, Int> {
+            peer.cache("c", key: Int.self, value: Int.self, options: .strict)
+        }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = carts($0) }) { cluster in
             try await carts(cluster.peers[0]).set(1, 2)
             try await carts(cluster.peers[1]).expect(1, 2)
@@ -42,8 +50,15 @@ import Testing
     func implicitlyStrictCacheIsLoggedOnce(options: CacheOptions, count: Int) throws {
         let log = RecordedLog()
         let peer = try CachePeer(
-            configuration: testConfiguration { ($0.logger, $0.minimumPeers, $0.strictResetAfter) = (log.logger, 2, .seconds(60)) })
-        for _ in 0..<2 { _ = peer.cache("carts", key: Int.self, value: Int.self, options: options) }
+            configuration: testConfiguration {
+                $0.logger = log.logger
+                $0.minimumPeers = 2
+                $0.strictResetAfter = .seconds(60)
+            }
+        )
+        for _ in 0..<2 {
+            _ = peer.cache("carts", key: Int.self, value: Int.self, options: options)
+        }
         #expect(log.lines.count { $0.hasPrefix("notice Cache is strict") && $0.contains("carts") } == count)
     }
 }

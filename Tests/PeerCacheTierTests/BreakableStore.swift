@@ -4,7 +4,13 @@ import PeerCacheTransport
 
 /// An in-memory tier store that a test can make fail, hang or restart from a snapshot.
 final class BreakableStore: TierStore {
-    enum Mode: Sendable { case works, fails, hangs, hangsIgnoringCancellation }
+    enum Mode: Sendable {
+        case works
+        case fails
+        case hangs
+        case hangsIgnoringCancellation
+    }
+
     struct Broken: Error {}
 
     private struct State {
@@ -15,19 +21,35 @@ final class BreakableStore: TierStore {
         var items: [[UInt8]: [UInt8]] = [:]
         var snapshot: [[UInt8]: [UInt8]] = [:]
     }
+
     private let state = Lock(State())
 
-    func setMode(_ mode: Mode) { state.withLock { $0.mode = mode } }
+    func setMode(_ mode: Mode) {
+        state.withLock { $0.mode = mode }
+    }
 
     /// Evicts a key, as a full server evicts its least recently used keys.
-    func drop(_ key: [UInt8]) { state.withLock { _ = $0.items.removeValue(forKey: key) } }
-    subscript(key: [UInt8]) -> [UInt8]? { state.withLock { $0.items[key] } }
-    func put(_ key: [UInt8], _ value: [UInt8]) { state.withLock { $0.items[key] = value } }
+    func drop(_ key: [UInt8]) {
+        state.withLock { _ = $0.items.removeValue(forKey: key) }
+    }
 
-    func save() { state.withLock { $0.snapshot = $0.items } }
+    subscript(key: [UInt8]) -> [UInt8]? { state.withLock { $0.items[key] } }
+
+    func put(_ key: [UInt8], _ value: [UInt8]) {
+        state.withLock { $0.items[key] = value }
+    }
+
+    func save() {
+        state.withLock { $0.snapshot = $0.items }
+    }
 
     /// Simulates a server restart from the last saved snapshot.
-    func restart(as name: String) { state.withLock { ($0.name, $0.items) = (name, $0.snapshot) } }
+    func restart(as name: String) {
+        state.withLock {
+            $0.name = name
+            $0.items = $0.snapshot
+        }
+    }
 
     var reads: Int { state.withLock { $0.reads } }
     var connects: Int { state.withLock { $0.connects } }
@@ -35,11 +57,15 @@ final class BreakableStore: TierStore {
     private func applyMode() async throws {
         while true {
             switch state.withLock({ $0.mode }) {
-            case .works: return
-            case .fails: throw Broken()
-            case .hangs: try await ClusterClock.sleep(for: .milliseconds(5))
+            case .works:
+                return
+            case .fails:
+                throw Broken()
+            case .hangs:
+                try await ClusterClock.sleep(for: .milliseconds(5))
             // Sleep in a detached task so that cancellation has no effect.
-            case .hangsIgnoringCancellation: _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
+            case .hangsIgnoringCancellation:
+                _ = await Task.detached { try? await ClusterClock.sleep(for: .milliseconds(5)) }.value
             }
         }
     }
@@ -64,7 +90,9 @@ final class BreakableStore: TierStore {
         try await applyMode()
         return state.withLock { state in
             entries.map { entry in
-                if let old = state.items[entry.key], TierEntry.version(of: old) > entry.version { return false }
+                if let old = state.items[entry.key], TierEntry.version(of: old) > entry.version {
+                    return false
+                }
                 state.items[entry.key] = entry.value
                 return true
             }
@@ -80,6 +108,7 @@ final class CountingSource: Sendable {
         get { state.withLock { $0.values[key] } }
         set { state.withLock { $0.values[key] = newValue } }
     }
+
     var loads: Int { state.withLock { $0.loads } }
 
     func load(_ key: Int) -> String? {

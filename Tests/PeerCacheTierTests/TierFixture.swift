@@ -17,13 +17,19 @@ extension TierFixture {
     /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine. Pass a shorter timeout if the test needs a
     ///   request to time out.
     func withPeers(
-        _ count: Int, timeout: Duration = .seconds(5), memory: Int = 16, options: CacheOptions = .init(nearFor: .zero),
+        _ count: Int,
+        timeout: Duration = .seconds(5),
+        memory: Int = 16,
+        options: CacheOptions = .init(nearFor: .zero),
         hasLoader: Bool = true,
         _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
     ) async throws {
-        let source = source, store = store
+        let source = source
+        let store = store
         var loader: (@Sendable (Int) async throws -> String?)?
-        if hasLoader { loader = { source.load($0) } }
+        if hasLoader {
+            loader = { source.load($0) }
+        }
         try await withCluster(of: count) {
             $0.tier = .store(store, timeout: timeout)
             $0.memory = .megabytes(memory)

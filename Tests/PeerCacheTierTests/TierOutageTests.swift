@@ -23,7 +23,9 @@ import PeerCacheTestTraits
             try await waitUntilFlushed(peers)
             store.setMode(mode)
             source[1] = "new"
-            for cache in caches { try await cache.remove(1) }
+            for cache in caches {
+                try await cache.remove(1)
+            }
             #expect(peers.contains { $0.tier?.pendingCount != 0 })
             try await caches[1].expect(1, "new")
             try await caches[0].remove(1)
@@ -90,12 +92,17 @@ import PeerCacheTestTraits
 
     /// An earlier cluster's clock ran ahead, so its stamps are higher than the current ones.
     @Test func stampsFromTheFutureDoNotWin() async throws {
-        let names = TierKeyFormat(cluster: "test", cache: "c"), ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
+        let names = TierKeyFormat(cluster: "test", cache: "c")
+        let ahead = (ClusterClock.wallMilliseconds + 3_600_000) << 16
         func entry(_ key: [UInt8], _ clock: UInt64, _ content: TierRecord.Content) -> TierEntry {
             TierEntry(key: key, value: TierRecord(Stamp(clock: clock, origin: 1), content).bytes, lifetime: nil)
         }
         let old = TierRecord.Content.value(
-            Array("old".utf8), expiresAt: nil, typeFingerprint: 0, datasetHash: TierRecord.fingerprint("first"))
+            Array("old".utf8),
+            expiresAt: nil,
+            typeFingerprint: 0,
+            datasetHash: TierRecord.fingerprint("first")
+        )
         _ = try await store.write([entry(names.watermarkKey, 1, .watermark(datasetID: "first"))])
         _ = try await store.write((1...3).map { entry(names.entry($0.keyBytes), ahead, old) })
         try await withPeers(1) { peers, caches in
@@ -113,18 +120,25 @@ import PeerCacheTestTraits
 
     /// The previous owner stops during a tier outage, so its pending tier writes are lost.
     @Test func newOwnerWritesMissedRemovalsToTheTier() async throws {
-        for key in 0..<60 { source[key] = "old" }
+        for key in 0..<60 {
+            source[key] = "old"
+        }
         try await withPeers(2, timeout: .milliseconds(100)) { peers, _ in
-            let source = source, store = store, seed = try #require(peers[0].address)
+            let source = source
+            let store = store
+            let seed = try #require(peers[0].address)
             let third = try CachePeer(
-                configuration: testConfiguration(seeds: [seed]) { $0.tier = .store(store, timeout: .milliseconds(100)) })
+                configuration: testConfiguration(seeds: [seed]) { $0.tier = .store(store, timeout: .milliseconds(100)) }
+            )
             let cache = third.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { source.load($0) }
             let run = Task { try await third.run() }
             defer { run.cancel() }
             try await eventually("the third peer has joined") {
                 (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
             }
-            for key in 0..<60 { try await cache.expect(key, "old") }
+            for key in 0..<60 {
+                try await cache.expect(key, "old")
+            }
             try await waitUntilFlushed(peers + [third])
             store.setMode(.fails)
             for key in 0..<60 {
@@ -138,7 +152,11 @@ import PeerCacheTestTraits
             store.setMode(.works)
             try await waitUntilFlushed(peers)
         }
-        try await withPeers(1) { _, caches in for key in 0..<60 { try await caches[0].expect(key, "new") } }
+        try await withPeers(1) { _, caches in
+            for key in 0..<60 {
+                try await caches[0].expect(key, "new")
+            }
+        }
     }
 
     @Test func manyChangesDuringAnOutageClearTheTier() async throws {
@@ -147,7 +165,9 @@ import PeerCacheTestTraits
             store.setMode(.fails)
             try await caches[0].remove(-1)
             // Pending changes are limited to 1 MiB, and each takes 200 bytes.
-            for key in 0..<6000 { try await caches[0].set(key, "x") }
+            for key in 0..<6000 {
+                try await caches[0].set(key, "x")
+            }
             #expect(try #require(peers[0].tier).pendingCount < 6000)
             store.setMode(.works)
             try await waitUntilFlushed(peers)

@@ -11,11 +11,15 @@ import PeerCacheTestTraits
         TierRecord(Stamp(clock: 0x0102_0304_0506_0708, origin: 0x090A_0B0C), .removal),
         TierRecord(Stamp(clock: .max, origin: .max), .value([], expiresAt: nil, typeFingerprint: 0, datasetHash: 0)),
         TierRecord(
-            Stamp(clock: 1, origin: 2), .value([1, 2, 3], expiresAt: 1_700_000_000_000, typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)),
+            Stamp(clock: 1, origin: 2),
+            .value([1, 2, 3], expiresAt: 1_700_000_000_000, typeFingerprint: 0xFFEE_DDCC, datasetHash: 0x0102)
+        ),
         TierRecord(Stamp(clock: 1, origin: 2), .watermark(datasetID: "a state")),
     ]
 
-    @Test(arguments: records) func recordsRoundTrip(record: TierRecord) { #expect(TierRecord(record.bytes) == record) }
+    @Test(arguments: records) func recordsRoundTrip(record: TierRecord) {
+        #expect(TierRecord(record.bytes) == record)
+    }
 
     /// The manual documents these offsets, and the Redis store's script depends on them.
     @Test func layoutMatchesTheDocumentedOffsets() {
@@ -24,21 +28,29 @@ import PeerCacheTestTraits
         #expect(TierEntry.version(of: Self.records[0].bytes) == "0102030405060708090a0b0c")
         let value = Self.records[2].bytes
         #expect(
-            Array(value[13...]) == [0, 0, 0x01, 0x8B, 0xCF, 0xE5, 0x68, 0x00, 0, 0xFF, 0xEE, 0xDD, 0xCC, 0, 0, 0, 0, 0, 0, 1, 2, 1, 2, 3])
+            Array(value[13...]) == [0, 0, 0x01, 0x8B, 0xCF, 0xE5, 0x68, 0x00, 0, 0xFF, 0xEE, 0xDD, 0xCC, 0, 0, 0, 0, 0, 0, 1, 2, 1, 2, 3]
+        )
         #expect(value.count == 3 + TierRecord.overhead)
     }
 
     /// Other programs and later versions may write to the same store.
     @Test func arbitraryBytesAreParsedSafely() {
-        var random = SeededRandom(seed: 1), read = 0
+        var random = SeededRandom(seed: 1)
+        var read = 0
         for _ in 0..<20_000 {
             var bytes = (0..<Int.random(in: 0...60, using: &random)).map { _ in UInt8.random(in: .min ... .max, using: &random) }
-            if !bytes.isEmpty { bytes[0] = UInt8.random(in: 0...2, using: &random) }
-            if bytes.count > 21 { bytes[21] = UInt8.random(in: 0...2, using: &random) }
+            if !bytes.isEmpty {
+                bytes[0] = UInt8.random(in: 0...2, using: &random)
+            }
+            if bytes.count > 21 {
+                bytes[21] = UInt8.random(in: 0...2, using: &random)
+            }
             guard let record = TierRecord(bytes) else { continue }
             read += 1
             #expect(bytes[0] == 1)
-            if case .value(_, let end?, _, _) = record.content { #expect(end <= 1 << 48) }
+            if case .value(_, let end?, _, _) = record.content {
+                #expect(end <= 1 << 48)
+            }
         }
         #expect(read > 1000)
         #expect(TierRecord([]) == nil && TierRecord(Array("not ours at all, but text of some length".utf8)) == nil)

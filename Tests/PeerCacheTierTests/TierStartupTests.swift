@@ -15,17 +15,24 @@ import PeerCacheTestTraits
     let source = CountingSource()
 
     /// The two ways to start a peer.
-    enum PeerKind: CaseIterable, Sendable { case networked, alone }
+    enum PeerKind: CaseIterable, Sendable {
+        case networked
+        case alone
+    }
 
     /// Runs `body` as soon as a new peer accepts calls. The peer's connection to the tier takes 200 ms to open.
     /// - Parameter timeout: The tier's timeout. The default is long enough for a busy machine.
     private func withNewPeer(
-        _ kind: PeerKind, timeout: Duration = .seconds(10), requestTimeout: Duration = .seconds(30),
+        _ kind: PeerKind,
+        timeout: Duration = .seconds(10),
+        requestTimeout: Duration = .seconds(30),
         _ body: (Cache<Int, String>) async throws -> Void
     ) async throws {
         let tier = CachePeerConfiguration.Tier.store(SlowToConnect(base: store), timeout: timeout)
         let configure: @Sendable (inout CachePeerConfiguration) -> Void = {
-            ($0.cluster, $0.tier, $0.requestTimeout) = ("startup", tier, requestTimeout)
+            $0.cluster = "startup"
+            $0.tier = tier
+            $0.requestTimeout = requestTimeout
         }
         switch kind {
         case .networked:
@@ -40,7 +47,8 @@ import PeerCacheTestTraits
     /// Runs `body` with a peer that is connected to the tier, and waits until the tier has its writes.
     private func withConnectedPeer(_ body: (Cache<Int, String>) async throws -> Void) async throws {
         try await withCluster(of: 1) {
-            ($0.cluster, $0.tier) = ("startup", .store(store, timeout: .seconds(5)))
+            $0.cluster = "startup"
+            $0.tier = .store(store, timeout: .seconds(5))
         } _: { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             try await waitUntilFlushed(peers)
@@ -70,7 +78,13 @@ import PeerCacheTestTraits
     @Test(arguments: PeerKind.allCases, [false, true])
     func firstRemovalReachesTheTierBeforeItReturns(kind: PeerKind, removesAll: Bool) async throws {
         try await withConnectedPeer { try await $0.set(1, "stored") }
-        try await withNewPeer(kind) { if removesAll { try await $0.removeAll() } else { try await $0.remove(1) } }
+        try await withNewPeer(kind) {
+            if removesAll {
+                try await $0.removeAll()
+            } else {
+                try await $0.remove(1)
+            }
+        }
         try await withConnectedPeer { try await $0.expect(1, nil) }
     }
 
@@ -91,7 +105,8 @@ import PeerCacheTestTraits
         defer { starting.withLock { $0 = nil } }
         let tier = SlowToConnect(base: store) { #expect(starting.withLock { $0 }?.hasStarted == false) }
         try await withTestCluster(1) {
-            ($0.tier, $0.requestTimeout) = (.store(tier, timeout: .seconds(10)), .seconds(30))
+            $0.tier = .store(tier, timeout: .seconds(10))
+            $0.requestTimeout = .seconds(30)
         } prepare: { peer in
             starting.withLock { $0 = peer }
         } _: { _ in
@@ -122,6 +137,11 @@ private struct SlowToConnect: TierStore {
         return try await base.connect()
     }
 
-    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { try await base.read(keys) }
-    func write(_ entries: [TierEntry]) async throws -> [Bool] { try await base.write(entries) }
+    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+        try await base.read(keys)
+    }
+
+    func write(_ entries: [TierEntry]) async throws -> [Bool] {
+        try await base.write(entries)
+    }
 }

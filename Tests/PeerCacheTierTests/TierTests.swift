@@ -15,15 +15,28 @@ import PeerCacheTestTraits
     let store = BreakableStore()
     let source = CountingSource()
 
-    @Test func exampleStorePassesCheckTierStore() async throws { try await checkTierStore(MemoryTierStore()) }
+    @Test func exampleStorePassesCheckTierStore() async throws {
+        try await checkTierStore(MemoryTierStore())
+    }
 
     @Test func checkTierStoreDetectsAFaultyStore() async throws {
         final class VersionIgnoringStore: TierStore {
             let memory = Lock<[[UInt8]: [UInt8]]>([:])
-            func connect() async throws -> String { "careless" }
-            func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { memory.withLock { memory in keys.map { memory[$0] } } }
+
+            func connect() async throws -> String {
+                "careless"
+            }
+
+            func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+                memory.withLock { memory in keys.map { memory[$0] } }
+            }
+
             func write(_ entries: [TierEntry]) async throws -> [Bool] {
-                memory.withLock { memory in for entry in entries { memory[entry.key] = entry.value } }
+                memory.withLock { memory in
+                    for entry in entries {
+                        memory[entry.key] = entry.value
+                    }
+                }
                 return entries.map { _ in true }
             }
         }
@@ -32,20 +45,36 @@ import PeerCacheTestTraits
     }
 
     @Test func valuesOutliveAllPeers() async throws {
-        for key in 0..<400 { source[key] = "loaded \(key)" }
+        for key in 0..<400 {
+            source[key] = "loaded \(key)"
+        }
         try await withPeers(3) { peers, caches in
-            for key in 0..<300 { try await caches[key % 3].expect(key, "loaded \(key)") }
-            for key in 300..<400 { try await caches[key % 3].set(key, "set \(key)") }
-            for key in 0..<50 { try await caches[key % 3].remove(key) }
-            for key in 0..<50 { source[key] = "new \(key)" }
+            for key in 0..<300 {
+                try await caches[key % 3].expect(key, "loaded \(key)")
+            }
+            for key in 300..<400 {
+                try await caches[key % 3].set(key, "set \(key)")
+            }
+            for key in 0..<50 {
+                try await caches[key % 3].remove(key)
+            }
+            for key in 0..<50 {
+                source[key] = "new \(key)"
+            }
             try await waitUntilFlushed(peers)
         }
         let before = source.loads
         try await withPeers(2) { _, caches in
-            for key in 50..<300 { try await caches[key % 2].expect(key, "loaded \(key)") }
-            for (key, value) in try await caches[0].getMany(Array(300..<400)) { #expect(value == "set \(key)") }
+            for key in 50..<300 {
+                try await caches[key % 2].expect(key, "loaded \(key)")
+            }
+            for (key, value) in try await caches[0].getMany(Array(300..<400)) {
+                #expect(value == "set \(key)")
+            }
             #expect(source.loads == before)
-            for key in 0..<50 { try await caches[key % 2].expect(key, "new \(key)") }
+            for key in 0..<50 {
+                try await caches[key % 2].expect(key, "new \(key)")
+            }
             #expect(source.loads == before + 50)
             #expect(caches.reduce(0) { $0 + $1.untyped.counters.value(.tierHits) } == 350)
         }
@@ -55,12 +84,22 @@ import PeerCacheTestTraits
     @Test func evictedValuesAreReadFromTheTier() async throws {
         let filler = String(repeating: "x", count: 2000)
         try await withPeers(1, memory: 2, hasLoader: false) { peers, caches in
-            for key in 0..<2000 { try await caches[0].set(key, "\(key) \(filler)") }
+            for key in 0..<2000 {
+                try await caches[0].set(key, "\(key) \(filler)")
+            }
             #expect(peers[0].snapshot().evictions > 500)
-            for key in 0..<2000 { try await caches[0].expect(key, "\(key) \(filler)") }
-            for key in 0..<100 { try await caches[0].remove(key) }
-            for key in 2000..<4000 { try await caches[0].set(key, "\(key) \(filler)") }
-            for key in 0..<100 { try await caches[0].expect(key, nil) }
+            for key in 0..<2000 {
+                try await caches[0].expect(key, "\(key) \(filler)")
+            }
+            for key in 0..<100 {
+                try await caches[0].remove(key)
+            }
+            for key in 2000..<4000 {
+                try await caches[0].set(key, "\(key) \(filler)")
+            }
+            for key in 0..<100 {
+                try await caches[0].expect(key, nil)
+            }
         }
     }
 
@@ -95,19 +134,27 @@ import PeerCacheTestTraits
     }
 
     @Test func removeAllSurvivesARestart() async throws {
-        for key in 0..<50 { source[key] = "old" }
+        for key in 0..<50 {
+            source[key] = "old"
+        }
         try await withPeers(2) { peers, caches in
-            for key in 0..<50 { try await caches[0].expect(key, "old") }
+            for key in 0..<50 {
+                try await caches[0].expect(key, "old")
+            }
             try await waitUntilFlushed(peers)
             try await caches[1].removeAll()
             source[7] = "new"
             try await caches[0].expect(7, "new")
             try await waitUntilFlushed(peers)
         }
-        for key in 0..<50 where key != 7 { source[key] = "new" }
+        for key in 0..<50 where key != 7 {
+            source[key] = "new"
+        }
         let before = source.loads
         try await withPeers(2) { _, caches in
-            for key in 0..<50 { try await caches[0].expect(key, "new") }
+            for key in 0..<50 {
+                try await caches[0].expect(key, "new")
+            }
             #expect(source.loads == before + 49)
         }
     }
@@ -117,22 +164,29 @@ import PeerCacheTestTraits
     @Test func evictedWatermarkIsRewritten() async throws {
         let watermark = TierKeyFormat(cluster: "test", cache: "c").watermarkKey
         try await withPeers(2, hasLoader: false) { peers, caches in
-            for key in 0..<50 { try await caches[0].set(key, "removed") }
+            for key in 0..<50 {
+                try await caches[0].set(key, "removed")
+            }
             try await caches[0].removeAll()
-            for key in 50..<100 { try await caches[0].set(key, "kept") }
+            for key in 50..<100 {
+                try await caches[0].set(key, "kept")
+            }
             try await waitUntilFlushed(peers)
             store.drop(watermark)
             try await eventually("the watermark is rewritten") { store[watermark] != nil }
         }
         try await withPeers(1, hasLoader: false) { _, caches in
-            for key in 0..<100 { try await caches[0].expect(key, key < 50 ? nil : "kept") }
+            for key in 0..<100 {
+                try await caches[0].expect(key, key < 50 ? nil : "kept")
+            }
         }
     }
 
     /// The records in this test were written by the previous release, which identified a Redis server only by its `run_id`. The current
     /// code must be able to read them. It must also write records that the previous release can read.
     @Test func recordsAreCompatibleWithTheLastRelease() async throws {
-        let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a", names = TierKeyFormat(cluster: "test", cache: "c")
+        let run = "7634bbee6b5486b1fafd98147b669e2f1c462b6a"
+        let names = TierKeyFormat(cluster: "test", cache: "c")
         let watermark =
             "0101a2a0558dab0000f7857b98000000000000000001000000000000000000000000" + run.utf8.map { String($0, radix: 16) }.joined()
         let entries = [
@@ -146,7 +200,9 @@ import PeerCacheTestTraits
         }
         store.restart(as: run + " master_replid:305d856733337d7c52ec88de58acb6d7c6ba640c")
         store.put(names.watermarkKey, bytes(watermark))
-        for (key, value) in entries { store.put(names.entry(Array(key.utf8)), bytes(value)) }
+        for (key, value) in entries {
+            store.put(names.entry(Array(key.utf8)), bytes(value))
+        }
         try await withPeers(1, hasLoader: false) { peers, _ in
             let cache = ByteCache(peers[0], "c")
             for (key, value) in [("one", "first"), ("two", "second value"), ("gone", nil)] {
@@ -163,7 +219,9 @@ import PeerCacheTestTraits
 
     @Test func updateStartsFromTheValueInTheTier() async throws {
         try await withPeers(2, hasLoader: false) { peers, caches in
-            for key in 0..<20 { try await caches[0].set(key, "1", ttl: .seconds(600)) }
+            for key in 0..<20 {
+                try await caches[0].set(key, "1", ttl: .seconds(600))
+            }
         }
         try await withPeers(2, hasLoader: false) { peers, caches in
             for key in 0..<20 {
@@ -219,13 +277,20 @@ import PeerCacheTestTraits
     /// The owner may be a `peercache-node` process, which has no loaders.
     @Test func callerWithALoaderLoadsOnATierMiss() async throws {
         source[1] = "loaded"
-        for key in 0..<40 { source[key] = "loaded \(key)" }
-        let source = source, store = store
+        for key in 0..<40 {
+            source[key] = "loaded \(key)"
+        }
+        let source = source
+        let store = store
         try await withCluster(of: 2, configure: { $0.tier = .store(store, timeout: .seconds(5)) }) { peers in
             _ = peers[0].cache("c", key: Int.self, value: String.self)
             let cache = peers[1].cache("c", key: Int.self, value: String.self) { source.load($0) }
-            for key in 0..<20 { try await cache.expect(key, "loaded \(key)") }
-            for (key, value) in try await cache.getMany(Array(20..<40)) { #expect(value == "loaded \(key)") }
+            for key in 0..<20 {
+                try await cache.expect(key, "loaded \(key)")
+            }
+            for (key, value) in try await cache.getMany(Array(20..<40)) {
+                #expect(value == "loaded \(key)")
+            }
         }
     }
 

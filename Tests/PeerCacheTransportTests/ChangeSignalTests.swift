@@ -8,11 +8,15 @@ import PeerCacheTestTraits
     private final class Level: Sendable {
         private let value = Lock(0)
         var now: Int { value.withLock { $0 } }
-        func rise() { value.withLock { $0 += 1 } }
+
+        func rise() {
+            value.withLock { $0 += 1 }
+        }
     }
 
     @Test func everyWaiterSeesItsConditionBecomeTrue() async {
-        let changes = ChangeSignal(), level = Level()
+        let changes = ChangeSignal()
+        let level = Level()
         await withTaskGroup(of: Bool.self) { group in
             for wanted in 1...200 {
                 group.addTask { await changes.wait { level.now >= wanted } }
@@ -23,7 +27,9 @@ import PeerCacheTestTraits
                 changes.notify()
                 await Task.yield()
             }
-            for await isMet in group { #expect(isMet) }
+            for await isMet in group {
+                #expect(isMet)
+            }
         }
     }
 
@@ -35,14 +41,17 @@ import PeerCacheTestTraits
     }
 
     @Test func waitReturnsFalseWhenCancelled() async {
-        let changes = ChangeSignal(), checks = Level()
+        let changes = ChangeSignal()
+        let checks = Level()
         let task = Task {
             await changes.wait {
                 checks.rise()
                 return false
             }
         }
-        while checks.now == 0 { await Task.yield() }
+        while checks.now == 0 {
+            await Task.yield()
+        }
         task.cancel()
         #expect(await task.value == false)
     }

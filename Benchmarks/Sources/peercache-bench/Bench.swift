@@ -18,7 +18,8 @@ struct Bench: AsyncParsableCommand {
             // The remaining subcommands run as child processes of the benchmarks above.
             MemoryPartCommand.self, RpcPeerCommand.self, MemberCommand.self, EverywhereMemberCommand.self, DeployPeerCommand.self,
             ChannelMemberCommand.self, ShopInstanceCommand.self,
-        ])
+        ]
+    )
 
     static func main() async {
         BaselineProgram.preferChosenServers()

@@ -11,7 +11,9 @@ import PeerCache
 @main
 struct Guard: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "peercache-guard", abstract: "Counts allocations per operation, and fails if any count exceeds its limit.")
+        commandName: "peercache-guard",
+        abstract: "Counts allocations per operation, and fails if any count exceeds its limit."
+    )
 
     private struct Path {
         var name: String
@@ -19,10 +21,13 @@ struct Guard: AsyncParsableCommand {
         var counted: Double
     }
 
-    private static let rounds = 5, operations = 2_000
+    private static let rounds = 5
+    private static let operations = 2_000
 
     func run() async throws {
-        guard peercache_process_allocations() >= 0 else { return print("allocation counting is not available on this platform") }
+        guard peercache_process_allocations() >= 0 else {
+            return print("allocation counting is not available on this platform")
+        }
         let groups = [MultiThreadedEventLoopGroup(numberOfThreads: 1), MultiThreadedEventLoopGroup(numberOfThreads: 1)]
         let server = try Self.peer(groups[0], seeds: [])
         try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -32,15 +37,21 @@ struct Guard: AsyncParsableCommand {
             let paths = try await Self.measure(client: client, server: server, served: groups[0].next())
             tasks.cancelAll()
             while let result = await tasks.nextResult() {
-                if case .failure(let error) = result, !(error is CancellationError) { throw error }
+                if case .failure(let error) = result, !(error is CancellationError) {
+                    throw error
+                }
             }
             for path in paths {
                 let status = path.counted > path.allowed ? "OVER LIMIT" : "ok"
                 print("\(path.name): \(path.counted) allocations, limit \(path.allowed): \(status)")
             }
-            if paths.contains(where: { $0.counted > $0.allowed }) { throw ExitCode.failure }
+            if paths.contains(where: { $0.counted > $0.allowed }) {
+                throw ExitCode.failure
+            }
         }
-        for group in groups { try await group.shutdownGracefully() }
+        for group in groups {
+            try await group.shutdownGracefully()
+        }
     }
 
     private static func peer(_ group: MultiThreadedEventLoopGroup, seeds: [String]) throws -> CachePeer {
@@ -54,7 +65,9 @@ struct Guard: AsyncParsableCommand {
 
     private static func address(of peer: CachePeer) async throws -> String {
         for _ in 0..<1_000 {
-            if let own = peer.snapshot().members.first { return own.address }
+            if let own = peer.snapshot().members.first {
+                return own.address
+            }
             try await Task.sleep(for: .milliseconds(10))
         }
         throw ValidationError("the peer did not start listening")
@@ -62,35 +75,65 @@ struct Guard: AsyncParsableCommand {
 
     private static func measure(client: CachePeer, server: CachePeer, served loop: any EventLoop) async throws -> [Path] {
         let options = CacheOptions(copies: 1, nearFor: .zero)
-        let (plain, near) = (Self.cache(client, "far", options), Self.cache(client, "near", .init(copies: 1, nearFor: .seconds(60))))
+        let plain = Self.cache(client, "far", options)
+        let near = Self.cache(client, "near", .init(copies: 1, nearFor: .seconds(60)))
         _ = (Self.cache(server, "far", options), Self.cache(server, "near", .init(copies: 1, nearFor: .seconds(60))))
         for _ in 0..<1_000 {
-            if client.readiness.isReady, server.readiness.isReady, client.snapshot().memberCount == 2 { break }
+            if client.readiness.isReady, server.readiness.isReady, client.snapshot().memberCount == 2 {
+                break
+            }
             try await Task.sleep(for: .milliseconds(10))
         }
         let value = ByteBuffer(repeating: 7, count: 100)
-        var own: [Int] = [], others: [Int] = []
+        var own: [Int] = []
+        var others: [Int] = []
         for key in 0..<400 {
             try await plain.set(key, value)
             try await near.set(key, value)
             _ = try await near.get(key)
-            if try await plain.explain(key).isOwnedHere { own.append(key) } else { others.append(key) }
+            if try await plain.explain(key).isOwnedHere {
+                own.append(key)
+            } else {
+                others.append(key)
+            }
         }
-        guard let localKey = own.first, let other = others.first else { throw ValidationError("one peer owns all keys") }
+        guard let localKey = own.first, let other = others.first else {
+            throw ValidationError("one peer owns all keys")
+        }
 
         var paths: [Path] = []
         paths.append(
-            Path(name: "near hit", allowed: 0, counted: try await minAllocations { for _ in 0..<operations { _ = near.peek(localKey) } }))
+            Path(
+                name: "near hit",
+                allowed: 0,
+                counted: try await minAllocations {
+                    for _ in 0..<operations {
+                        _ = near.peek(localKey)
+                    }
+                }
+            )
+        )
         paths.append(
             Path(
-                name: "local store hit", allowed: 4.5,
-                counted: try await minAllocations { for _ in 0..<operations { _ = try await plain.get(localKey) } })
+                name: "local store hit",
+                allowed: 4.5,
+                counted: try await minAllocations {
+                    for _ in 0..<operations {
+                        _ = try await plain.get(localKey)
+                    }
+                }
+            )
         )
-        var (served, total) = (Double.infinity, Double.infinity)
+        var served = Double.infinity
+        var total = Double.infinity
         for _ in 0..<rounds {
-            let (before, beforeServed) = (peercache_process_allocations(), try await loop.submit { peercache_thread_allocations() }.get())
-            for _ in 0..<operations { _ = try await plain.get(other) }
-            let (after, afterServed) = (peercache_process_allocations(), try await loop.submit { peercache_thread_allocations() }.get())
+            let before = peercache_process_allocations()
+            let beforeServed = try await loop.submit { peercache_thread_allocations() }.get()
+            for _ in 0..<operations {
+                _ = try await plain.get(other)
+            }
+            let after = peercache_process_allocations()
+            let afterServed = try await loop.submit { peercache_thread_allocations() }.get()
             served = min(served, Double(afterServed - beforeServed) / Double(operations))
             total = min(total, Double(after - before) / Double(operations))
         }

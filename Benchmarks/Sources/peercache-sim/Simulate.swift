@@ -16,7 +16,8 @@ struct Simulate: ParsableCommand {
             reproduces it. The last line and the exit status give the overall result.
 
             --mutant injects a known bug into the library. The run then fails if no seed detects the bug.
-            """)
+            """
+    )
 
     @Option(help: "The first seed.") var seed: UInt64 = 1
     @Option(help: "Seeds.") var count: UInt64 = 20_000
@@ -39,8 +40,12 @@ struct Simulate: ParsableCommand {
         guard total >= 1, seed <= .max - total, threads ?? 1 >= 1, minutes ?? 1 >= 1 else {
             throw ValidationError("--count, --nightly, --minutes and --threads must be positive")
         }
-        if let profile, !HistoryRun.profiles.contains(profile) { throw ValidationError("unknown profile \(profile)") }
-        if let mutant, !HistoryRun.mutants.contains(mutant) { throw ValidationError("unknown mutant \(mutant)") }
+        if let profile, !HistoryRun.profiles.contains(profile) {
+            throw ValidationError("unknown profile \(profile)")
+        }
+        if let mutant, !HistoryRun.mutants.contains(mutant) {
+            throw ValidationError("unknown mutant \(mutant)")
+        }
     }
 
     private struct Sums {
@@ -54,7 +59,9 @@ struct Simulate: ParsableCommand {
 
         mutating func add(_ counters: [(name: String, count: Int)]) {
             for (name, count) in counters {
-                if self.counters[name] == nil { order.append(name) }
+                if self.counters[name] == nil {
+                    order.append(name)
+                }
                 self.counters[name, default: 0] += count
             }
         }
@@ -63,7 +70,8 @@ struct Simulate: ParsableCommand {
     func run() throws {
         let shared = try HistoryRun.Shared()
         let sums = Mutex(Sums(next: seed))
-        let (clock, start) = (ContinuousClock(), ContinuousClock.now)
+        let clock = ContinuousClock()
+        let start = ContinuousClock.now
         let end = minutes.map { start + .seconds(Double($0) * 60) }
         let threads = trace ? 1 : threads ?? ProcessInfo.processInfo.activeProcessorCount
         DispatchQueue.concurrentPerform(iterations: threads) { _ in
@@ -72,7 +80,9 @@ struct Simulate: ParsableCommand {
             }
         }
         let result = sums.withLock { $0 }
-        if hash { return print(String(result.hash, radix: 16)) }
+        if hash {
+            return print(String(result.hash, radix: 16))
+        }
         try finish(result, clock.now - start)
     }
 
@@ -99,11 +109,15 @@ struct Simulate: ParsableCommand {
             sums.runs += 1
             if let run {
                 sums.add(run.counters)
-                if seed - self.seed < Self.comparedMax { sums.hash ^= run.hash &* (2 &* seed &+ 1) }
+                if seed - self.seed < Self.comparedMax {
+                    sums.hash ^= run.hash &* (2 &* seed &+ 1)
+                }
             }
             guard let problem else { return }
             sums.failures += 1
-            if hash { return }
+            if hash {
+                return
+            }
             let mutantOption = mutant.map { " --mutant \($0)" } ?? ""
             print("peercache-sim --seed \(seed) --count 1 --profile \(profile)\(mutantOption): \(problem)")
         }
@@ -114,11 +128,15 @@ struct Simulate: ParsableCommand {
         let seconds = Int(duration.components.seconds)
         if let mutant {
             print("\(mutant): \(sums.failures > 0 ? "found" : "not found") in \(sums.runs) histories, \(seconds) s")
-            if sums.failures == 0 { throw ExitCode.failure }
+            if sums.failures == 0 {
+                throw ExitCode.failure
+            }
             return
         }
         var failures: [String] = []
-        if sums.failures > 0 { failures.append("\(sums.failures) failed") }
+        if sums.failures > 0 {
+            failures.append("\(sums.failures) failed")
+        }
         if profile == nil, total >= Self.runsForCoverage, sums.runs >= Int(clamping: Self.runsForCoverage) {
             failures += sums.order.filter { sums.counters[$0] == 0 }.map { "never exercised: \($0)" }
         }
@@ -126,14 +144,17 @@ struct Simulate: ParsableCommand {
             failures.append("a second process produced different results for the same seeds")
         }
         print("\(sums.runs) histories in \(seconds) s: \(failures.isEmpty ? "all passed" : failures.joined(separator: "; "))")
-        if !failures.isEmpty { throw ExitCode.failure }
+        if !failures.isEmpty {
+            throw ExitCode.failure
+        }
     }
 
     /// Runs the first seeds again in a second process and returns the hash of those runs. If the result differs from this process's hash,
     /// the simulator is not deterministic. Repeating the runs in this process would not reveal a dependency on dictionary order, because
     /// that order changes only between processes.
     private func hashOfAnotherProcess(runs: Int) throws -> String {
-        let process = Process(), output = Pipe()
+        let process = Process()
+        let output = Pipe()
         process.executableURL = Bundle.main.executableURL
         process.arguments =
             ["--seed", "\(seed)", "--count", "\(min(UInt64(runs), Self.comparedMax))", "--hash", "--threads", "1"]

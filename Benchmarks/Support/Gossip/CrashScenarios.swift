@@ -9,16 +9,30 @@ struct CrashScenarios {
 
     func jobs() -> [GossipBenchmark.Job] {
         var cells: [GossipBenchmark.Job] = []
-        for size in sizes { for loss in options.losses { cells.append { killed(size, loss) } } }
-        cells.append { killed(2, 0) }
-        if options.sizes.contains(1000), options.losses.contains(0) { cells.append { killed(1000, 0) } }
-        if sizes.contains(16) { cells.append { simultaneousCrashes() } }
         for size in sizes {
             for loss in options.losses {
-                for refused in [0, 400] as [Int64] { cells.append { resetOnly(size, loss, refused) } }
+                cells.append { killed(size, loss) }
             }
         }
-        for size in [16, 5] { for loss in options.losses where loss <= 5 { cells.append { refusedByMost(size, loss) } } }
+        cells.append { killed(2, 0) }
+        if options.sizes.contains(1000), options.losses.contains(0) {
+            cells.append { killed(1000, 0) }
+        }
+        if sizes.contains(16) {
+            cells.append { simultaneousCrashes() }
+        }
+        for size in sizes {
+            for loss in options.losses {
+                for refused in [0, 400] as [Int64] {
+                    cells.append { resetOnly(size, loss, refused) }
+                }
+            }
+        }
+        for size in [16, 5] {
+            for loss in options.losses where loss <= 5 {
+                cells.append { refusedByMost(size, loss) }
+            }
+        }
         for size in sizes {
             cells.append { inboundRefused(size) }
             cells.append { ownSidecar(size) }
@@ -35,15 +49,19 @@ struct CrashScenarios {
     // MARK: Real crashes
 
     private func killed(_ size: Int, _ loss: UInt32) -> [GossipMeasurement] {
-        let lab = lab(size, loss), crashes = max(2, size >= 1000 ? options.crashes / 10 : options.crashes)
-        var times: [Int64] = [], slowest: [Int64] = []
+        let lab = lab(size, loss)
+        let crashes = max(2, size >= 1000 ? options.crashes / 10 : options.crashes)
+        var times: [Int64] = []
+        var slowest: [Int64] = []
         for _ in 0..<crashes {
-            let seat = lab.anySeat(), known = lab.failAndMeasureDetection([seat], silently: false)
+            let seat = lab.anySeat()
+            let known = lab.failAndMeasureDetection([seat], silently: false)
             times += known
             slowest.append(known.max() ?? 0)
             lab.restart([seat])
         }
-        let name = "crash.\(size).\(loss)%", basis = "\(crashes) crashes"
+        let name = "crash.\(size).\(loss)%"
+        let basis = "\(crashes) crashes"
         let p99 = size == 2 ? 1.3 : size == 1000 ? 1 : loss == 0 ? 0.8 : loss <= 5 ? 1 : size == 3 ? 4 : 1.5
         let isTypical = size > 2 && size < 1000 && loss == 0
         let last = isTypical ? 1.0 : size == 1000 ? 1.2 : nil
@@ -55,11 +73,15 @@ struct CrashScenarios {
     }
 
     private func simultaneousCrashes() -> [GossipMeasurement] {
-        let lab = lab(16, 0), rounds = max(2, options.crashes / 10)
-        var withPaused: [Int64] = [], third: [Int64] = []
+        let lab = lab(16, 0)
+        let rounds = max(2, options.crashes / 10)
+        var withPaused: [Int64] = []
+        var third: [Int64] = []
         for _ in 0..<rounds {
             let seats = lab.shuffledSeats()
-            for seat in seats[1...5] { lab.cluster.apply(.pause(seat, for: 8 * GossipLab.second)) }
+            for seat in seats[1...5] {
+                lab.cluster.apply(.pause(seat, for: 8 * GossipLab.second))
+            }
             lab.cluster.advance(by: 100_000_000)
             withPaused += lab.failAndMeasureDetection([seats[0]], silently: false)
             lab.cluster.advance(by: 12 * GossipLab.second)
@@ -72,7 +94,12 @@ struct CrashScenarios {
         return [
             GossipMeasurement("crash.16.paused-third.p99", withPaused.seconds(atPercent: 99), "s", bar: 1, basis: "\(rounds) crashes"),
             GossipMeasurement(
-                "crash.16.third-killed.p99", third.seconds(atPercent: 99), "s", bar: 2, basis: "\(rounds) rounds of 5 crashes"),
+                "crash.16.third-killed.p99",
+                third.seconds(atPercent: 99),
+                "s",
+                bar: 2,
+                basis: "\(rounds) rounds of 5 crashes"
+            ),
         ]
     }
 
@@ -81,7 +108,10 @@ struct CrashScenarios {
     /// Applies a fault to one peer after another and counts how often a live peer is declared dead. The faults are spaced so that each peer
     /// has at least 30 s to recover.
     private func falsePositives(
-        _ lab: GossipLab, runs: Int, causes: [DeathCause] = [.crashed, .silent, .replaced], _ disturb: (Int, SimulatedCluster) -> Void
+        _ lab: GossipLab,
+        runs: Int,
+        causes: [DeathCause] = [.crashed, .silent, .replaced],
+        _ disturb: (Int, SimulatedCluster) -> Void
     ) -> Int {
         let before = lab.cluster.falsePositives.count
         let gap = max(2 * GossipLab.second, 32 * GossipLab.second / Int64(lab.size))
@@ -98,9 +128,12 @@ struct CrashScenarios {
     }
 
     private func resetOnly(_ size: Int, _ loss: UInt32, _ refused: Int64) -> [GossipMeasurement] {
-        let runs = options.resets, lab = lab(size, loss)
+        let runs = options.resets
+        let lab = lab(size, loss)
         let falseDeaths = falsePositives(lab, runs: runs) { seat, cluster in
-            if refused > 0 { cluster.apply(.refuseBoth(seat, for: lab.duration(1_000_000...refused * 1_000_000))) }
+            if refused > 0 {
+                cluster.apply(.refuseBoth(seat, for: lab.duration(1_000_000...refused * 1_000_000)))
+            }
             cluster.apply(.reset(seat))
         }
         return [
@@ -109,9 +142,13 @@ struct CrashScenarios {
     }
 
     private func refusedByMost(_ size: Int, _ loss: UInt32) -> [GossipMeasurement] {
-        let lab = lab(size, loss), runs = max(4, options.resets / 4), before = lab.cluster.falsePositives.count
+        let lab = lab(size, loss)
+        let runs = max(4, options.resets / 4)
+        let before = lab.cluster.falsePositives.count
         for run in 0..<runs {
-            let seat = run % size, watchers = lab.watchers(of: seat), count = size == 5 ? 3 : watchers.count * 9 / 10 + 1
+            let seat = run % size
+            let watchers = lab.watchers(of: seat)
+            let count = size == 5 ? 3 : watchers.count * 9 / 10 + 1
             lab.cluster.apply(.refuseFrom(seat, dialers: Array(watchers.prefix(count)), for: 20 * GossipLab.second))
             lab.cluster.apply(.reset(seat))
             lab.cluster.advance(by: 20 * GossipLab.second)
@@ -145,7 +182,8 @@ struct CrashScenarios {
     }
 
     private func stopped(_ size: Int) -> [GossipMeasurement] {
-        let runs = max(4, options.resets / 10), lab = lab(size, 0)
+        let runs = max(4, options.resets / 10)
+        let lab = lab(size, 0)
         let falseDeaths = falsePositives(lab, runs: runs, causes: [.crashed]) { seat, cluster in
             cluster.apply(.pause(seat, for: lab.duration(100_000_000...10 * GossipLab.second)))
         }
@@ -153,7 +191,8 @@ struct CrashScenarios {
     }
 
     private func unreachable(_ size: Int) -> [GossipMeasurement] {
-        let runs = max(4, options.resets / 20), lab = lab(size, 0)
+        let runs = max(4, options.resets / 20)
+        let lab = lab(size, 0)
         var slowest = 0.0
         for run in 0..<runs {
             let length = lab.duration(GossipLab.second...5 * GossipLab.second)

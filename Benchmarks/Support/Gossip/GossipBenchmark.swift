@@ -12,26 +12,37 @@ public enum GossipBenchmark {
         var cells: [Job] = []
         for table in options.tables {
             switch table {
-            case .silent: cells += SilentFailures(options: options).jobs()
-            case .crash: cells += CrashScenarios(options: options).jobs()
-            case .other: cells += OtherScenarios(options: options).jobs()
-            case .random: cells += randomJobs(options)
+            case .silent:
+                cells += SilentFailures(options: options).jobs()
+            case .crash:
+                cells += CrashScenarios(options: options).jobs()
+            case .other:
+                cells += OtherScenarios(options: options).jobs()
+            case .random:
+                cells += randomJobs(options)
             }
         }
         await withTaskGroup(of: (Int, [GossipMeasurement]).self) { group in
-            var done: [Int: [GossipMeasurement]] = [:], started = 0, reported = 0
+            var done: [Int: [GossipMeasurement]] = [:]
+            var started = 0
+            var reported = 0
             let start = { (group: inout TaskGroup<(Int, [GossipMeasurement])>) in
                 guard started < cells.count else { return }
-                let number = started, cell = cells[number]
+                let number = started
+                let cell = cells[number]
                 started += 1
                 group.addTask { (number, cell()) }
             }
-            for _ in 0..<max(1, threads) { start(&group) }
+            for _ in 0..<max(1, threads) {
+                start(&group)
+            }
             while let (number, measurements) = await group.next() {
                 done[number] = measurements
                 start(&group)
                 while let next = done.removeValue(forKey: reported) {
-                    for measurement in next { report(measurement) }
+                    for measurement in next {
+                        report(measurement)
+                    }
                     reported += 1
                 }
             }
@@ -40,7 +51,8 @@ public enum GossipBenchmark {
 
     /// Splits the random scenarios into jobs of fifty scenarios each.
     private static func randomJobs(_ options: GossipOptions) -> [Job] {
-        let first = options.seed, last = first + UInt64(max(1, options.scenarios)) - 1
+        let first = options.seed
+        let last = first + UInt64(max(1, options.scenarios)) - 1
         return stride(from: first, through: last, by: 50).map { begin in
             {
                 let end = min(begin + 49, last)

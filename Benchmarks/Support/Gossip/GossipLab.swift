@@ -37,8 +37,11 @@ final class GossipLab {
         switch event {
         case .dead(let id, _), .left(let id):
             guard let subject = cluster.number(of: id), let at = lostAt[subject], !cluster.isPaused(observer) else { return }
-            if isKnown.insert(observer << 20 | subject).inserted { known.append(cluster.time - at) }
-        default: break
+            if isKnown.insert(observer << 20 | subject).inserted {
+                known.append(cluster.time - at)
+            }
+        default:
+            break
         }
     }
 
@@ -47,10 +50,21 @@ final class GossipLab {
         cluster.advance(upTo: 120 * Self.second, step: 200_000_000) { $0.agrees } != nil
     }
 
-    func anySeat() -> Int { random.below(size) }
-    func pause(_ range: ClosedRange<Int64>) { cluster.advance(by: random.duration(range)) }
-    func duration(_ range: ClosedRange<Int64>) -> Int64 { random.duration(range) }
-    func shuffledSeats() -> [Int] { (0..<size).shuffled(using: &random) }
+    func anySeat() -> Int {
+        random.below(size)
+    }
+
+    func pause(_ range: ClosedRange<Int64>) {
+        cluster.advance(by: random.duration(range))
+    }
+
+    func duration(_ range: ClosedRange<Int64>) -> Int64 {
+        random.duration(range)
+    }
+
+    func shuffledSeats() -> [Int] {
+        (0..<size).shuffled(using: &random)
+    }
 
     /// Makes the processes on `seats` fail, and measures how long each survivor takes to detect each failure. Paused survivors are skipped.
     /// A failure that is not detected in time is reported with the duration `limit`.
@@ -71,7 +85,9 @@ final class GossipLab {
 
     /// Starts new processes on the seats and runs until all peers know about them.
     func restart(_ seats: [Int]) {
-        for seat in seats { cluster.apply(.start(seat)) }
+        for seat in seats {
+            cluster.apply(.start(seat))
+        }
         cluster.advance(by: Self.second)
         waitForConvergence()
         pause(2 * Self.second...6 * Self.second)
@@ -80,7 +96,9 @@ final class GossipLab {
     /// Runs the cluster without failures and measures its traffic, in bytes per peer and second. `bytes` counts only the gossip messages,
     /// while `wire` counts all packets. `wrong` is the number of false positives.
     func measureIdle(seconds: Int64) -> (bytes: Double, wire: Double, wrong: Int) {
-        let bytes = cluster.counts.messageBytes, wire = cluster.wireBytes, wrong = cluster.falsePositives.count
+        let bytes = cluster.counts.messageBytes
+        let wire = cluster.wireBytes
+        let wrong = cluster.falsePositives.count
         cluster.advance(by: seconds * Self.second)
         let peerSeconds = Double(size) * Double(seconds)
         return (

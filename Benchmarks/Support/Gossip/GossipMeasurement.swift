@@ -35,6 +35,7 @@ public struct GossipOptions: Sendable {
         /// Random faults, with a check for invariant violations.
         case random
     }
+
     /// The tables to run.
     public var tables = Table.allCases
     /// The cluster sizes. Each table uses only the sizes that it supports.
@@ -75,7 +76,9 @@ extension [Int64] {
     /// Returns a percentile of the durations, converted from nanoseconds to seconds. Returns 0 if the array is empty. The array does not
     /// need to be sorted.
     func seconds(atPercent percent: Int) -> Double {
-        if isEmpty { return 0 }
+        if isEmpty {
+            return 0
+        }
         let sorted = sorted()
         let rank = Swift.max(1, (sorted.count * percent + 99) / 100)
         return Double(sorted[Swift.min(sorted.count, rank) - 1]) / 1e9

@@ -9,8 +9,13 @@ struct SilentFailures {
     private struct Target {
         var size: Int
         var loss: UInt32
-        var p50: Double, p99: Double, falseDeaths: Double, bytes: Double, wire: Double
+        var p50: Double
+        var p99: Double
+        var falseDeaths: Double
+        var bytes: Double
+        var wire: Double
     }
+
     private static let targets = [
         Target(size: 3, loss: 0, p50: 5.2, p99: 7, falseDeaths: 0, bytes: 220, wire: 420),
         Target(size: 3, loss: 5, p50: 5.2, p99: 7, falseDeaths: 0, bytes: 250, wire: 520),
@@ -33,7 +38,11 @@ struct SilentFailures {
 
     /// The measurements of one run.
     private struct RunResult {
-        var p50: Double, p99: Double, falseDeathsPerHour: Double, bytes: Double, wire: Double
+        var p50: Double
+        var p99: Double
+        var falseDeathsPerHour: Double
+        var bytes: Double
+        var wire: Double
         var crashes: Int
         var seconds: Int64
     }
@@ -46,12 +55,15 @@ struct SilentFailures {
         var onMessages = bar
         if bar.loss == 30 {
             let (wrong, bytes) = bar.size == 3 ? (0.2, 550.0) : bar.size == 16 ? (0.5, 1_250) : (5, 7_500)
-            (onMessages.falseDeaths, onMessages.bytes) = (wrong, bytes)
+            onMessages.falseDeaths = wrong
+            onMessages.bytes = bytes
         }
         measurements += self.evaluate("\(name).p.messages", run(bar, .standard, .messages), onMessages, hasWire: false)
         if let fast = Self.fastTargets[bar.size], bar.loss < 30 {
             var other = bar
-            (other.p50, other.p99, other.bytes) = (fast.p50, fast.p99, bar.loss == 0 ? 430 : .infinity)
+            other.p50 = fast.p50
+            other.p99 = fast.p99
+            other.bytes = bar.loss == 0 ? 430 : .infinity
             measurements += self.evaluate("\(name).f.streams", run(bar, .fast, .streams), other, hasWire: false)
         }
         return measurements
@@ -59,7 +71,12 @@ struct SilentFailures {
 
     private func run(_ bar: Target, _ profile: GossipProfile, _ transport: GossipTransport) -> RunResult {
         let lab = GossipLab(
-            bar.size, lossPercent: bar.loss, transport: transport, GossipConfiguration(profile: profile), seed: options.seed)
+            bar.size,
+            lossPercent: bar.loss,
+            transport: transport,
+            GossipConfiguration(profile: profile),
+            seed: options.seed
+        )
         let crashes = max(2, bar.size >= 1000 ? options.crashes / 10 : options.crashes)
         let hours = (bar.size <= 16 ? 100 : bar.size <= 128 ? 10 : 1) * options.hoursScale
         let seconds = max(60, Int64(hours * 3600))
@@ -71,20 +88,28 @@ struct SilentFailures {
             lab.restart([seat])
         }
         return RunResult(
-            p50: times.seconds(atPercent: 50), p99: times.seconds(atPercent: 99),
-            falseDeathsPerHour: Double(traffic.wrong) * 3600 / Double(seconds), bytes: traffic.bytes, wire: traffic.wire, crashes: crashes,
-            seconds: seconds)
+            p50: times.seconds(atPercent: 50),
+            p99: times.seconds(atPercent: 99),
+            falseDeathsPerHour: Double(traffic.wrong) * 3600 / Double(seconds),
+            bytes: traffic.bytes,
+            wire: traffic.wire,
+            crashes: crashes,
+            seconds: seconds
+        )
     }
 
     private func evaluate(_ name: String, _ result: RunResult, _ bar: Target, hasWire: Bool) -> [GossipMeasurement] {
-        let crashes = "\(result.crashes) crashes", time = "\(result.seconds) s"
+        let crashes = "\(result.crashes) crashes"
+        let time = "\(result.seconds) s"
         var measurements = [
             GossipMeasurement("\(name).detect.p50", result.p50, "s", bar: bar.p50, basis: crashes),
             GossipMeasurement("\(name).detect.p99", result.p99, "s", bar: bar.p99, basis: crashes),
             GossipMeasurement("\(name).wrong", result.falseDeathsPerHour, "1/h", bar: bar.falseDeaths, basis: time),
             GossipMeasurement("\(name).bytes", result.bytes, "B/s", bar: bar.bytes.isFinite ? bar.bytes : nil, basis: time),
         ]
-        if hasWire { measurements.append(GossipMeasurement("\(name).wire", result.wire, "B/s", bar: bar.wire, basis: time)) }
+        if hasWire {
+            measurements.append(GossipMeasurement("\(name).wire", result.wire, "B/s", bar: bar.wire, basis: time))
+        }
         return measurements
     }
 }

@@ -18,6 +18,7 @@ public struct HistoryRun: Sendable {
     public static var profiles: [String] {
         strict + ["fast", "long", "counters", "loads", "derived", "pauses", "surge", "sessions", "full", "near"]
     }
+
     /// The names of the deliberate bugs that can be injected to verify that the checks detect them.
     public static var mutants: [String] {
         QuorumScenario.Mutant.allCases.map(\.rawValue) + SimulatedReplicas.Mutant.allCases.map(\.rawValue)
@@ -37,22 +38,42 @@ public struct HistoryRun: Sendable {
         let placements: PlacementCache
 
         /// Creates an empty placement cache.
-        public init() throws { placements = try PlacementCache() }
+        public init() throws {
+            placements = try PlacementCache()
+        }
     }
 
     /// Returns the default profile for a seed. Most seeds get a strict profile, because the other profiles take 200 times as long to run.
     public static func profile(of seed: UInt64) -> String {
         // A scenario chooses its settings by taking the seed modulo small numbers. The divisors here are primes, so the choice of profile
         // is independent of those settings. `surge` is rare because it takes seconds to run.
-        if seed % 787 == 0 { return "surge" }
-        if seed % 499 == 0 { return "full" }
-        if seed % 181 == 0 { return "sessions" }
-        if seed % 197 == 0 { return "fast" }
-        if seed % 193 == 0 { return "counters" }
-        if seed % 191 == 0 { return "loads" }
-        if seed % 223 == 0 { return "derived" }
-        if seed % 179 == 0 { return "near" }
-        if seed % 211 == 0 { return "pauses" }
+        if seed % 787 == 0 {
+            return "surge"
+        }
+        if seed % 499 == 0 {
+            return "full"
+        }
+        if seed % 181 == 0 {
+            return "sessions"
+        }
+        if seed % 197 == 0 {
+            return "fast"
+        }
+        if seed % 193 == 0 {
+            return "counters"
+        }
+        if seed % 191 == 0 {
+            return "loads"
+        }
+        if seed % 223 == 0 {
+            return "derived"
+        }
+        if seed % 179 == 0 {
+            return "near"
+        }
+        if seed % 211 == 0 {
+            return "pauses"
+        }
         return seed % 199 == 0 ? "long" : strict[Int(seed % UInt64(strict.count))]
     }
 
@@ -64,15 +85,30 @@ public struct HistoryRun: Sendable {
         let replicaMutant = mutant.flatMap { SimulatedReplicas.Mutant(rawValue: $0) }
         if replicaMutant != nil || !Self.strict.contains(profile) {
             var scenario = profile == "surge" ? SimulatedReplicas.Scenario(surge: seed) : .init(mixed: seed)
-            if profile == "counters" { scenario = .init(counting: seed) }
-            if profile == "loads" { scenario = .init(loading: seed) }
-            if profile == "derived" { scenario = .init(deriving: seed) }
-            if profile == "pauses" { scenario = .init(pausing: seed) }
-            if profile == "sessions" { scenario = .init(sessions: seed) }
-            if profile == "full" { scenario = .init(full: seed) }
-            if profile == "near" { scenario = .init(near: seed) }
+            if profile == "counters" {
+                scenario = .init(counting: seed)
+            }
+            if profile == "loads" {
+                scenario = .init(loading: seed)
+            }
+            if profile == "derived" {
+                scenario = .init(deriving: seed)
+            }
+            if profile == "pauses" {
+                scenario = .init(pausing: seed)
+            }
+            if profile == "sessions" {
+                scenario = .init(sessions: seed)
+            }
+            if profile == "full" {
+                scenario = .init(full: seed)
+            }
+            if profile == "near" {
+                scenario = .init(near: seed)
+            }
             if profile == "fast" {
-                (scenario.operations, scenario.changeInterval) = (300, 50..<400)
+                scenario.operations = 300
+                scenario.changeInterval = 50..<400
                 // Disable partitions, because they can lose writes. A slot's new owner may be cut off from the previous owners twice in a
                 // row. The new owner then discards the writes that it accepted between the two partitions.
                 scenario.splits = false
@@ -81,7 +117,8 @@ public struct HistoryRun: Sendable {
             simulation.trace = trace
             try simulation.run()
             let statistics = simulation.statistics
-            (problem, hash) = (simulation.problem, simulation.hash)
+            problem = simulation.problem
+            hash = simulation.hash
             counters = [
                 ("fast hits", statistics.hits), ("fast loads", statistics.loads), ("forwarded reads", statistics.forwardedReads),
                 ("joins", statistics.joins), ("leaves", statistics.leaves), ("fast crashes", statistics.crashes),
@@ -99,12 +136,15 @@ public struct HistoryRun: Sendable {
             return
         }
         let scenario = QuorumScenario(
-            seed: seed, profile: QuorumScenario.Profile(rawValue: profile) ?? .mixed,
-            mutant: mutant.flatMap { QuorumScenario.Mutant(rawValue: $0) })
+            seed: seed,
+            profile: QuorumScenario.Profile(rawValue: profile) ?? .mixed,
+            mutant: mutant.flatMap { QuorumScenario.Mutant(rawValue: $0) }
+        )
         var simulation = try SimulatedQuorum(scenario, placements: shared.placements)
         simulation.trace = trace
         try simulation.run()
-        (problem, hash) = (simulation.problem, simulation.hash)
+        problem = simulation.problem
+        hash = simulation.hash
         counters = QuorumStatistics.all.map { ($0.name, simulation.statistics[keyPath: $0.counter]) }
     }
 }

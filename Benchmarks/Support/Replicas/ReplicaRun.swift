@@ -31,8 +31,13 @@ public struct ReplicaRun: Sendable {
         let statistics = simulation.statistics
         self.seed = seed
         problem = simulation.problem
-        (hits, loads, warmHits) = (statistics.hits, statistics.loads, statistics.forwardedReads)
-        (joins, leaves, crashes) = (statistics.joins, statistics.leaves, statistics.crashes)
-        (transferBatches, repairs) = (statistics.transferBatches, statistics.repairs)
+        hits = statistics.hits
+        loads = statistics.loads
+        warmHits = statistics.forwardedReads
+        joins = statistics.joins
+        leaves = statistics.leaves
+        crashes = statistics.crashes
+        transferBatches = statistics.transferBatches
+        repairs = statistics.repairs
     }
 }

@@ -91,7 +91,13 @@ public struct ShopExplanation: Codable, Sendable {
 
     /// Creates a response with the given details.
     public init(
-        owner: String?, replicas: [String], isHeld: Bool, stamp: String?, ageSeconds: Double?, timeToLiveSeconds: Double?, lastRead: String?
+        owner: String?,
+        replicas: [String],
+        isHeld: Bool,
+        stamp: String?,
+        ageSeconds: Double?,
+        timeToLiveSeconds: Double?,
+        lastRead: String?
     ) {
         self.owner = owner
         self.replicas = replicas

@@ -7,8 +7,10 @@ struct Build {
 
     #if DEBUG
     static let current = Build(
-        defaultRate: 100, defaultTimeLimitSeconds: 600,
-        notice: "This is a debug build, so the default load is light. For real figures, run: Examples/run-demo --release")
+        defaultRate: 100,
+        defaultTimeLimitSeconds: 600,
+        notice: "This is a debug build, so the default load is light. For real figures, run: Examples/run-demo --release"
+    )
     #else
     static let current = Build(defaultRate: 3_000, defaultTimeLimitSeconds: 180, notice: "This is a release build.")
     #endif

@@ -36,7 +36,9 @@ final class CheckEnvironment: Sendable {
     /// Reserves `count` product IDs that have never been requested.
     func takeProducts(_ count: Int) throws -> ClosedRange<Int> {
         try freeProducts.withLock { free in
-            guard free.count > count else { throw CheckSetupError(description: "only \(free.count) products are left for checks") }
+            guard free.count > count else {
+                throw CheckSetupError(description: "only \(free.count) products are left for checks")
+            }
             let taken = free.lowerBound...(free.lowerBound + count - 1)
             free = (taken.upperBound + 1)...free.upperBound
             return taken
@@ -80,7 +82,10 @@ final class CheckEnvironment: Sendable {
 
     /// Returns the products in `ids` that `shop` owns. The owner of each product is looked up through the shop `other`.
     @concurrent func owned(
-        by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess, concurrency: Int = 16
+        by shop: ShopProcess,
+        of ids: ClosedRange<Int>,
+        asking other: ShopProcess,
+        concurrency: Int = 16
     ) async throws -> [Int] {
         let owned = try await withThrowingTaskGroup(of: [Int].self) { group in
             for worker in 0..<concurrency {
@@ -96,7 +101,9 @@ final class CheckEnvironment: Sendable {
             }
             return try await group.reduce(into: []) { $0 += $1 }
         }
-        guard !owned.isEmpty else { throw CheckSetupError(description: "\(shop.name) (\(shop.peer)) owns none of \(ids.count) products") }
+        guard !owned.isEmpty else {
+            throw CheckSetupError(description: "\(shop.name) (\(shop.peer)) owns none of \(ids.count) products")
+        }
         return owned
     }
 }

@@ -4,15 +4,19 @@ import ShopAPI
 struct CheckCoordination: Check {
     let letter = "k"
     let name = "the instance that runs the singleton is killed"
-    private static let users = 1...20, days = 1...20
+    private static let users = 1...20
+    private static let days = 1...20
     private static let loginLimit = 5
     private static let takeoverLimit = Duration.seconds(15)
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         _ = try await stage.shops.waitForCluster()
         let shops = stage.shops.all
-        guard shops.count == 3 else { throw CheckSetupError(description: "\(shops.count) instances are running, not 3") }
-        let (victim, oldToken) = try await Self.waitForJob(among: shops), survivors = shops.filter { $0 !== victim }
+        guard shops.count == 3 else {
+            throw CheckSetupError(description: "\(shops.count) instances are running, not 3")
+        }
+        let (victim, oldToken) = try await Self.waitForJob(among: shops)
+        let survivors = shops.filter { $0 !== victim }
 
         // Each user logs in once at every instance, and the victim claims every report.
         var logins = try await Self.post(Self.users.map { "/logins/user-\($0)" }, to: shops)
@@ -24,18 +28,26 @@ struct CheckCoordination: Check {
         stage.shops.remove(victim)
         victim.kill()
         let status = try await victim.termination()
-        for _ in 0..<2 { logins += try await Self.post(Self.users.map { "/logins/user-\($0)" }, to: survivors) }
+        for _ in 0..<2 {
+            logins += try await Self.post(Self.users.map { "/logins/user-\($0)" }, to: survivors)
+        }
         reports += try await Self.post(Self.days.map { "/reports/\($0)" }, to: survivors)
         try await Self.announce("after", at: survivors[0], to: survivors)
-        let (successor, newToken) = try await Self.waitForJob(among: survivors), takeover = ContinuousClock.now - killedAt
+        let (successor, newToken) = try await Self.waitForJob(among: survivors)
+        let takeover = ContinuousClock.now - killedAt
 
         var warned = 0
         for shop in survivors {
             let sinceKill = try await ShopClient(shop).coordination().announcements.drop { $0 != "before" }
-            if sinceKill.contains(nil) { warned += 1 }
+            if sinceKill.contains(nil) {
+                warned += 1
+            }
         }
-        let allowed = logins.count { $0 == 204 }, denied = logins.count { $0 == 429 }, limit = Self.users.count * Self.loginLimit
-        let granted = reports.count { $0 == 201 }, refused = reports.count { $0 == 409 }
+        let allowed = logins.count { $0 == 204 }
+        let denied = logins.count { $0 == 429 }
+        let limit = Self.users.count * Self.loginLimit
+        let granted = reports.count { $0 == 201 }
+        let refused = reports.count { $0 == 409 }
         return CheckOutcome(
             passed: takeover <= Self.takeoverLimit && newToken > oldToken && allowed == limit && allowed + denied == logins.count
                 && granted == Self.days.count && granted + refused == reports.count && warned == survivors.count,
@@ -46,7 +58,8 @@ struct CheckCoordination: Check {
             figures: [
                 "takeoverMilliseconds": takeover.milliseconds, "allowedLogins": Double(allowed), "deniedLogins": Double(denied),
                 "grantedClaims": Double(granted), "refusedClaims": Double(refused), "warnedSubscribers": Double(warned),
-            ])
+            ]
+        )
     }
 
     /// Posts each path to each shop, and returns the statuses.
@@ -54,7 +67,9 @@ struct CheckCoordination: Check {
         var statuses: [Int] = []
         for shop in shops {
             let client = ShopClient(shop)
-            for path in paths { statuses.append(try await client.post(path)) }
+            for path in paths {
+                statuses.append(try await client.post(path))
+            }
         }
         return statuses
     }
@@ -74,8 +89,14 @@ struct CheckCoordination: Check {
         let clients = shops.map { ShopClient($0) }
         return try await poll("no instance runs the job") {
             var holders: [(shop: ShopProcess, token: Int64)] = []
-            for client in clients { if let token = try await client.coordination().jobToken { holders.append((client.shop, token)) } }
-            guard holders.count <= 1 else { throw CheckSetupError(description: "\(holders.count) instances run the job at the same time") }
+            for client in clients {
+                if let token = try await client.coordination().jobToken {
+                    holders.append((client.shop, token))
+                }
+            }
+            guard holders.count <= 1 else {
+                throw CheckSetupError(description: "\(holders.count) instances run the job at the same time")
+            }
             return holders.first
         }
     }
@@ -83,7 +104,9 @@ struct CheckCoordination: Check {
     private static func poll<Value>(_ failure: String, _ find: () async throws -> Value?) async throws -> Value {
         let deadline = ContinuousClock.now + .seconds(30)
         while ContinuousClock.now < deadline {
-            if let value = try await find() { return value }
+            if let value = try await find() {
+                return value
+            }
             try await Task.sleep(for: .milliseconds(20))
         }
         throw CheckSetupError(description: failure)

@@ -39,6 +39,7 @@ struct CheckJoin: Check {
                 "listeningMilliseconds": listening.milliseconds, "memberMilliseconds": member.milliseconds, "reads": Double(reads),
                 "hits": Double(hits), "hitShare": share, "failedRequests": Double(failed),
                 "databaseQueries": Double(queries - queriesBefore),
-            ])
+            ]
+        )
     }
 }

@@ -12,10 +12,13 @@ struct CheckKill: Check {
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count == 3 else { throw CheckSetupError(description: "\(shops.count) instances are running, not 3") }
+        guard shops.count == 3 else {
+            throw CheckSetupError(description: "\(shops.count) instances are running, not 3")
+        }
         let victim = shops[1]
         let survivors = shops.filter { $0 !== victim }
-        let ids = try stage.takeProducts(Self.products), savers = WriteLoad(Array(try stage.takeProducts(Self.savedProducts)))
+        let ids = try stage.takeProducts(Self.products)
+        let savers = WriteLoad(Array(try stage.takeProducts(Self.savedProducts)))
         try await CachedProducts.fill(ids, stage: stage, shops: shops)
         let owned = try await stage.owned(by: victim, of: ids, asking: survivors[0])
         let before = try await stage.queries(ids, by: survivors)
@@ -23,7 +26,9 @@ struct CheckKill: Check {
         let requestsBefore = survivors.reduce(0) { $0 + $1.recorder.totals.requests }
 
         async let saving: Void = savers.save(through: survivors)
-        while savers.saved == 0, savers.problems.isEmpty { try await Task.sleep(for: .milliseconds(5)) }
+        while savers.saved == 0, savers.problems.isEmpty {
+            try await Task.sleep(for: .milliseconds(5))
+        }
         stage.shops.remove(victim)
         victim.kill()
         // Read the killed instance's products immediately. They are hardest to serve right after the kill.
@@ -39,7 +44,8 @@ struct CheckKill: Check {
         let reloaded = CachedProducts.readAgain(owned, before: before, after: after)
         let share = Double(reloaded) / Double(owned.count)
         let requests = survivors.reduce(0) { $0 + $1.recorder.totals.requests } - requestsBefore + owned.count
-        let failed = failures.count + problems.count, saveErrors = savers.problems
+        let failed = failures.count + problems.count
+        let saveErrors = savers.problems
         return CheckOutcome(
             passed: failed == 0 && saveErrors.isEmpty && share <= Self.reloadedFractionMax,
             detail: "\(victim.name) (\(status.summary)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
@@ -51,7 +57,8 @@ struct CheckKill: Check {
                 "requests": Double(requests), "failedRequests": Double(failed), "saves": Double(savers.saved),
                 "failedSaves": Double(saveErrors.count), "ownedProducts": Double(owned.count),
                 "readAgain": Double(reloaded), "readAgainShare": share, "noticedMilliseconds": detectionTime.milliseconds,
-            ])
+            ]
+        )
     }
 }
 
@@ -62,12 +69,16 @@ private final class WriteLoad: Sendable {
     private static let callers = 16
     private static let pause = Duration.milliseconds(5)
 
-    init(_ ids: [Int]) { self.ids = ids }
+    init(_ ids: [Int]) {
+        self.ids = ids
+    }
 
     var saved: Int { state.withLock { $0.saved } }
     var problems: [String] { state.withLock { $0.problems } }
 
-    func stop() { state.withLock { $0.isOver = true } }
+    func stop() {
+        state.withLock { $0.isOver = true }
+    }
 
     /// Saves products until `stop` is called or the task is cancelled.
     @concurrent func save(through shops: [ShopProcess]) async {
@@ -98,7 +109,9 @@ enum CachedProducts {
     /// Loads every product into the cache and waits for it to be replicated.
     static func fill(_ ids: ClosedRange<Int>, stage: CheckEnvironment, shops: [ShopProcess]) async throws {
         let problems = await stage.read(Array(ids), from: shops)
-        if let first = problems.first { throw CheckSetupError(description: "\(problems.count) products could not be preloaded: \(first)") }
+        if let first = problems.first {
+            throw CheckSetupError(description: "\(problems.count) products could not be preloaded: \(first)")
+        }
         try await Task.sleep(for: .milliseconds(500))  // Replication finishes after the response has been sent.
     }
 

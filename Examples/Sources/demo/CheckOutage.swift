@@ -9,7 +9,9 @@ struct CheckOutage: Check {
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard let first = shops.first else { throw CheckSetupError(description: "no instance is running") }
+        guard let first = shops.first else {
+            throw CheckSetupError(description: "no instance is running")
+        }
         let ids = try stage.takeProducts(Self.products)
         try await CachedProducts.fill(ids, stage: stage, shops: shops)
 
@@ -17,8 +19,11 @@ struct CheckOutage: Check {
         defer { database.end() }
         let start = ContinuousClock.now
         let client = ShopClient(first)
-        for id in ids { try await client.expire(id) }
-        var reads = 0, problems: [String] = []
+        for id in ids {
+            try await client.expire(id)
+        }
+        var reads = 0
+        var problems: [String] = []
         // Read at least once, even if expiring the products has taken the whole time on a busy machine.
         repeat {
             problems += await stage.read(Array(ids), from: shops)
@@ -37,7 +42,8 @@ struct CheckOutage: Check {
                 + "\(problems.count) of \(reads) reads of them failed\(problems.first.map { " (\($0))" } ?? "")"
                 + (isDown ? "" : "; an uncached product was unexpectedly returned")
                 + (after.first.map { "; after the outage: \($0)" } ?? ""),
-            figures: ["products": Double(ids.count), "reads": Double(reads), "failedReads": Double(problems.count)])
+            figures: ["products": Double(ids.count), "reads": Double(reads), "failedReads": Double(problems.count)]
+        )
     }
 }
 
@@ -53,5 +59,7 @@ struct DatabaseOutage {
         }
     }
 
-    func end() { try? FileManager.default.removeItem(atPath: markerPath) }
+    func end() {
+        try? FileManager.default.removeItem(atPath: markerPath)
+    }
 }

@@ -21,13 +21,15 @@ struct CheckPause: Check {
             stage.screen.printMessage("Starting \(names), so that two of three instances keep running during the pause …")
         }
         _ = try await stage.shops.waitForCluster()
-        let shops = stage.shops.all, owner = shops[0]
+        let shops = stage.shops.all
+        let owner = shops[0]
         let ids = try await Self.counters(ownedBy: owner, among: Self.candidates)
         let load = IncrementLoad(ids)
 
         async let running: Void = load.run(through: shops)
         try await load.waitForIncrements(through: shops, "before the pause")
-        let beforePause = load.total.results.count, start = ContinuousClock.now
+        let beforePause = load.total.results.count
+        let start = ContinuousClock.now
         do {
             owner.pause()
             defer { owner.resume() }
@@ -37,16 +39,19 @@ struct CheckPause: Check {
             try await load.waitForIncrements(through: Array(shops.dropFirst()), "during the pause")
             try await Task.sleep(until: start + Self.pause)
         }
-        let paused = ContinuousClock.now - start, duringPause = load.total.results.count - beforePause
+        let paused = ContinuousClock.now - start
+        let duringPause = load.total.results.count - beforePause
         _ = try await stage.shops.waitForCluster()
         try await load.waitForIncrements(through: shops, "after the pause")
         load.stop()
         await running
 
-        var lost = 0, doubled = 0
+        var lost = 0
+        var doubled = 0
         let clients = shops.map { ShopClient($0) }
         for id in ids {
-            let tally = load.tally(of: id), counts = try await clients.asyncMap { try await $0.views(id) }
+            let tally = load.tally(of: id)
+            let counts = try await clients.asyncMap { try await $0.views(id) }
             lost += counts.map(tally.lost).max() ?? 0
             doubled += counts.map(tally.countedTwice).max() ?? 0
         }
@@ -62,16 +67,21 @@ struct CheckPause: Check {
                 "acknowledgedDuringPause": Double(duringPause), "lost": Double(lost), "countedTwice": Double(doubled),
                 "rejected": Double(total.rejected), "indeterminate": Double(total.indeterminate),
                 "unexpectedErrors": Double(total.errors.count),
-            ])
+            ]
+        )
     }
 
     private static func counters(ownedBy shop: ShopProcess, among ids: ClosedRange<Int>) async throws -> [Int] {
         let client = ShopClient(shop)
         var owned: [Int] = []
         for id in ids where owned.count < counters {
-            if try await client.viewsExplanation(id).owner == shop.peer { owned.append(id) }
+            if try await client.viewsExplanation(id).owner == shop.peer {
+                owned.append(id)
+            }
         }
-        guard !owned.isEmpty else { throw CheckSetupError(description: "\(shop.name) owns none of \(ids.count) counters") }
+        guard !owned.isEmpty else {
+            throw CheckSetupError(description: "\(shop.name) owns none of \(ids.count) counters")
+        }
         return owned
     }
 }
@@ -86,11 +96,15 @@ private struct Tally {
 
     /// A lower bound on the number of lost increments. If two increments returned the same count, one of them was lost. The final count
     /// alone might not reveal this loss, because an increment with an unknown outcome may have raised the count as well.
-    func lost(finalCount: Int) -> Int { results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count }
+    func lost(finalCount: Int) -> Int {
+        results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count
+    }
 
     /// A lower bound on the number of extra increments. An extra increment is one that was applied twice, or was rejected but still
     /// applied.
-    func countedTwice(finalCount: Int) -> Int { max(0, finalCount - results.count - indeterminate - errors.count) }
+    func countedTwice(finalCount: Int) -> Int {
+        max(0, finalCount - results.count - indeterminate - errors.count)
+    }
 }
 
 /// Increments every counter through every shop in a loop, and records the outcomes.
@@ -112,9 +126,13 @@ private final class IncrementLoad: Sendable {
     private let ids: [Int]
     private let state = Mutex(State())
 
-    init(_ ids: [Int]) { self.ids = ids }
+    init(_ ids: [Int]) {
+        self.ids = ids
+    }
 
-    func tally(of id: Int) -> Tally { state.withLock { $0.tallies[id] ?? Tally() } }
+    func tally(of id: Int) -> Tally {
+        state.withLock { $0.tallies[id] ?? Tally() }
+    }
 
     var total: Tally {
         ids.map(tally).reduce(into: Tally()) { total, tally in
@@ -125,11 +143,14 @@ private final class IncrementLoad: Sendable {
         }
     }
 
-    func stop() { state.withLock { $0.isStopped = true } }
+    func stop() {
+        state.withLock { $0.isStopped = true }
+    }
 
     /// Waits until each of the shops has acknowledged a new increment of every counter.
     func waitForIncrements(through shops: [ShopProcess], _ phase: String) async throws {
-        let start = ContinuousClock.now, callers = shops.flatMap { shop in ids.map { Caller(shop: shop.name, id: $0) } }
+        let start = ContinuousClock.now
+        let callers = shops.flatMap { shop in ids.map { Caller(shop: shop.name, id: $0) } }
         while let caller = state.withLock({ state in callers.first { state.lastSuccess[$0] ?? start <= start } }) {
             guard ContinuousClock.now - start < Self.waitLimit else {
                 throw CheckSetupError(description: "\(caller.shop) acknowledged no increment of counter \(caller.id) \(phase)")
@@ -165,9 +186,12 @@ private final class IncrementLoad: Sendable {
         } catch {
             state.withLock { state in
                 switch (error as? UnexpectedResponse)?.status {
-                case 503: state.tallies[id, default: Tally()].rejected += 1
-                case 504: state.tallies[id, default: Tally()].indeterminate += 1
-                default: state.tallies[id, default: Tally()].errors.append("\(error)")
+                case 503:
+                    state.tallies[id, default: Tally()].rejected += 1
+                case 504:
+                    state.tallies[id, default: Tally()].indeterminate += 1
+                default:
+                    state.tallies[id, default: Tally()].errors.append("\(error)")
                 }
             }
         }

@@ -13,7 +13,11 @@ struct CheckSingleFlight: Check {
         let ids = try stage.takeProducts(Self.rounds)
         // Connect in advance so that the requests arrive at the same time.
         var connections: [HTTPConnection] = []
-        defer { for connection in connections { connection.close() } }
+        defer {
+            for connection in connections {
+                connection.close()
+            }
+        }
         for caller in 0..<Self.callers {
             connections.append(try await .open(port: try await shops[caller % shops.count].httpPort()))
         }
@@ -38,7 +42,8 @@ struct CheckSingleFlight: Check {
                 "requests": Double(expected), "answered": Double(succeeded), "products": Double(Self.rounds),
                 "databaseQueries": Double(total), "databaseQueriesPerProductMax": Double(maxQueries),
                 "slowestRoundMilliseconds": durations.max()?.milliseconds ?? 0,
-            ])
+            ]
+        )
     }
 
     /// Requests the product on all connections concurrently and returns the number of successful responses.

@@ -9,7 +9,9 @@ struct CheckStop: Check {
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count > 1 else { throw CheckSetupError(description: "only \(shops.count) instance is running") }
+        guard shops.count > 1 else {
+            throw CheckSetupError(description: "only \(shops.count) instance is running")
+        }
         let leaving = shops[0]
         let others = Array(shops.dropFirst())
         let ids = try stage.takeProducts(Self.products)
@@ -44,7 +46,8 @@ struct CheckStop: Check {
                 "stoppedMilliseconds": stopped.milliseconds, "noticedMilliseconds": detectionTime.milliseconds,
                 "failedRequests": Double(failed), "failedAtLeaving": Double(ownFailures.count), "ownedProducts": Double(owned.count),
                 "readAgain": Double(reloaded), "exitStatusIsZero": status == .exited(0) ? 1 : 0,
-            ])
+            ]
+        )
     }
 
     private static func termination(of shop: ShopProcess) async throws -> TerminationStatus {

@@ -14,10 +14,14 @@ struct CheckTwoWriters: Check {
 
     func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
         let shops = stage.shops.all
-        guard shops.count > 1 else { throw CheckSetupError(description: "only \(shops.count) instance is running") }
+        guard shops.count > 1 else {
+            throw CheckSetupError(description: "only \(shops.count) instance is running")
+        }
         let ids = Array(try stage.takeProducts(Self.products))
         let problems = await stage.read(ids, from: shops)
-        if let first = problems.first { throw CheckSetupError(description: "\(problems.count) products could not be read: \(first)") }
+        if let first = problems.first {
+            throw CheckSetupError(description: "\(problems.count) products could not be read: \(first)")
+        }
 
         try await Self.save(ids, through: shops)
         try await Task.sleep(for: Self.nearCacheExpiryDelay)
@@ -26,18 +30,25 @@ struct CheckTwoWriters: Check {
         let clients = shops.map { ShopClient($0) }
         for id in ids {
             let saved = try await clients[0].storedProduct(id)
-            if saved.stock == Self.stock(0) { firstWins += 1 }
-            for client in clients where try await client.product(id) != saved { mismatches += 1 }
+            if saved.stock == Self.stock(0) {
+                firstWins += 1
+            }
+            for client in clients where try await client.product(id) != saved {
+                mismatches += 1
+            }
         }
         return CheckOutcome(
             passed: mismatches == 0,
             detail: "\(ids.count) products, each saved through two instances at once: \(mismatches) of \(ids.count * shops.count) reads "
                 + "differed from the database; the first writer won for \(firstWins) products",
-            figures: ["products": Double(ids.count), "wrongAnswers": Double(mismatches), "keptOfFirstInstance": Double(firstWins)])
+            figures: ["products": Double(ids.count), "wrongAnswers": Double(mismatches), "keptOfFirstInstance": Double(firstWins)]
+        )
     }
 
     /// Returns the stock value that writer 0 or writer 1 saves. The values differ, so the database shows which writer won.
-    private static func stock(_ writer: Int) -> Int { 2_000_000 + writer }
+    private static func stock(_ writer: Int) -> Int {
+        2_000_000 + writer
+    }
 
     /// Saves each product through two instances concurrently. The pair of instances changes from one product to the next.
     @concurrent private static func save(_ ids: [Int], through shops: [ShopProcess]) async throws {

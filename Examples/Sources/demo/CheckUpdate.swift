@@ -32,7 +32,8 @@ struct CheckUpdate: Check {
         for (index, id) in ids.enumerated() {
             propagations += try await Self.update(id, through: shops[index % shops.count], shops: shops)
         }
-        let stale = propagations.compactMap(\.staleFor), late = stale.filter { $0 > Self.stalenessMax }.count
+        let stale = propagations.compactMap(\.staleFor)
+        let late = stale.filter { $0 > Self.stalenessMax }.count
         let never = propagations.filter { $0.delay == nil }.count
         let delays = propagations.compactMap { $0.delay?.milliseconds }.sorted()
         let median = delays.isEmpty ? 0 : delays[delays.count / 2]
@@ -46,18 +47,25 @@ struct CheckUpdate: Check {
                 "updates": Double(Self.updates), "nextAnswers": Double(propagations.count), "oldAnswers": Double(stale.count),
                 "lateAnswers": Double(late), "neverNew": Double(never),
                 "newAfterMillisecondsMedian": median, "newAfterMillisecondsMax": delays.last ?? 0,
-            ])
+            ]
+        )
     }
 
     @concurrent private static func update(_ id: Int, through writer: ShopProcess, shops: [ShopProcess]) async throws -> [Propagation] {
         for shop in shops {
             let client = ShopClient(shop)
-            for _ in 0..<readsBefore { _ = try await client.product(id) }
+            for _ in 0..<readsBefore {
+                _ = try await client.product(id)
+            }
         }
         let others = shops.filter { $0 !== writer }
         // Connect before the update, so that the first read follows it as closely as possible.
         let connections = try await others.asyncMap { try await HTTPConnection.open(port: try await $0.httpPort()) }
-        defer { for connection in connections { connection.close() } }
+        defer {
+            for connection in connections {
+                connection.close()
+            }
+        }
 
         let client = ShopClient(writer)
         var product = try await client.product(id)
@@ -76,7 +84,10 @@ struct CheckUpdate: Check {
     }
 
     private static func poll(
-        _ connection: HTTPConnection, id: Int, for expected: String, since start: ContinuousClock.Instant
+        _ connection: HTTPConnection,
+        id: Int,
+        for expected: String,
+        since start: ContinuousClock.Instant
     ) async throws -> Propagation {
         var staleFor: Duration?
         while ContinuousClock.now - start < timeout {
@@ -99,7 +110,9 @@ extension Sequence {
     /// Like `map`, but with an asynchronous transformation. The elements are processed sequentially.
     func asyncMap<Result>(_ transform: (Element) async throws -> Result) async rethrows -> [Result] {
         var results: [Result] = []
-        for element in self { results.append(try await transform(element)) }
+        for element in self {
+            results.append(try await transform(element))
+        }
         return results
     }
 }

@@ -27,11 +27,17 @@ struct DemoRun: Sendable {
         let own = Bundle.main.executableURL ?? URL(filePath: CommandLine.arguments[0])
         let settings = ShopProcess.Settings(
             executable: own.resolvingSymlinksInPath().deletingLastPathComponent().appending(path: "shop").path,
-            database: folder + "/shop.sqlite", logFolder: folder, cluster: "demo-\(UUID().uuidString.prefix(8))",
-            secret: UUID().uuidString)
+            database: folder + "/shop.sqlite",
+            logFolder: folder,
+            cluster: "demo-\(UUID().uuidString.prefix(8))",
+            secret: UUID().uuidString
+        )
         let traffic = Traffic(
-            zipf: Zipf(ids: Self.trafficProducts, exponent: demo.zipf, seed: demo.seed), seed: demo.seed,
-            requestsPerSecond: demo.rate, callersPerShop: demo.callers)
+            zipf: Zipf(ids: Self.trafficProducts, exponent: demo.zipf, seed: demo.seed),
+            seed: demo.seed,
+            requestsPerSecond: demo.rate,
+            callersPerShop: demo.callers
+        )
         shops = Shops(settings: settings, traffic: traffic)
         stage = CheckEnvironment(shops: shops, screen: screen, freeProducts: Self.checkProducts)
     }
@@ -46,7 +52,8 @@ struct DemoRun: Sendable {
             _ = try await shops.start(3)
             let formed = try await shops.waitForCluster(timeout: .seconds(60))
             screen.printMessage(
-                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Target for background traffic: \(requestsPerSecond) requests/s.")
+                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Target for background traffic: \(requestsPerSecond) requests/s."
+            )
             let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
             screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
             screen.printMessage(LiveTable.legend)
@@ -68,7 +75,12 @@ struct DemoRun: Sendable {
         do {
             let outcome = try await check.run(stage)
             return CheckResult(
-                check: check.letter, name: check.name, passed: outcome.passed, detail: outcome.detail, figures: outcome.figures)
+                check: check.letter,
+                name: check.name,
+                passed: outcome.passed,
+                detail: outcome.detail,
+                figures: outcome.figures
+            )
         } catch {
             try Task.checkCancellation()
             return CheckResult(check: check.letter, name: check.name, passed: false, detail: "\(error)", figures: [:])

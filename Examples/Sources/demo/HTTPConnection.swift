@@ -20,9 +20,12 @@ enum HTTPFailure: Error, CustomStringConvertible {
 
     var description: String {
         switch self {
-        case .closed: "the connection was closed before the response was complete"
-        case .timedOut: "the request timed out"
-        case .busy: "the connection already has a request in flight"
+        case .closed:
+            "the connection was closed before the response was complete"
+        case .timedOut:
+            "the request timed out"
+        case .busy:
+            "the connection already has a request in flight"
         }
     }
 }
@@ -52,7 +55,10 @@ struct HTTPConnection: Sendable {
     var isOpen: Bool { channel.isActive }
 
     func send(
-        _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount = .seconds(5)
+        _ method: HTTPMethod,
+        _ path: String,
+        body: ByteBuffer? = nil,
+        timeout: TimeAmount = .seconds(5)
     ) async throws -> HTTPResponse {
         let answer = channel.eventLoop.makePromise(of: HTTPResponse.self)
         let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, promise: answer)
@@ -86,11 +92,15 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
         var timeout: Scheduled<Void>
         var collected = HTTPResponse(status: 0, body: ByteBuffer(), keepsAlive: true)
     }
+
     private var pending: Pending?
 
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         let exchange = unwrapOutboundIn(data)
-        guard pending == nil else { promise?.fail(HTTPFailure.busy); return }
+        guard pending == nil else {
+            promise?.fail(HTTPFailure.busy)
+            return
+        }
         let channel = context.channel
         let timeout = context.eventLoop.assumeIsolated().scheduleTask(in: exchange.timeout) { [weak self] in
             self?.fail(HTTPFailure.timedOut)
@@ -105,7 +115,9 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
             head.headers.add(name: "content-length", value: "\(body.readableBytes)")
         }
         context.write(wrapOutboundOut(.head(head)), promise: nil)
-        if let body = exchange.body { context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil) }
+        if let body = exchange.body {
+            context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
+        }
         context.write(wrapOutboundOut(.end(nil)), promise: promise)
     }
 
@@ -122,7 +134,9 @@ private final class HTTPExchangeHandler: ChannelDuplexHandler {
             pending = nil
             done.timeout.cancel()
             done.promise.succeed(done.collected)
-            if !done.collected.keepsAlive { context.close(promise: nil) }
+            if !done.collected.keepsAlive {
+                context.close(promise: nil)
+            }
         }
     }
 

@@ -38,7 +38,11 @@ struct LiveTable {
     mutating func run() async {
         var last = ContinuousClock.now
         while !Task.isCancelled {
-            do { try await Task.sleep(until: last + .seconds(1)) } catch { return }
+            do {
+                try await Task.sleep(until: last + .seconds(1))
+            } catch {
+                return
+            }
             let now = ContinuousClock.now
             let seconds = (now - last) / .seconds(1)
             last = now
@@ -46,8 +50,12 @@ struct LiveTable {
             // Take all intervals first, because waiting for an unresponsive shop's statistics would distort the rates of later rows.
             let running = shops.all
             let intervals = running.map { $0.recorder.takeInterval() }
-            for (shop, interval) in zip(running, intervals) { lines.append(await line(shop, interval: interval, seconds: seconds)) }
-            if !lines.isEmpty { screen.show(header: Self.header, lines) }
+            for (shop, interval) in zip(running, intervals) {
+                lines.append(await line(shop, interval: interval, seconds: seconds))
+            }
+            if !lines.isEmpty {
+                screen.show(header: Self.header, lines)
+            }
         }
     }
 

@@ -43,7 +43,9 @@ final class Recorder: Sendable {
         state.withLock { state in
             state.interval.failures += 1
             state.totals.failures += 1
-            if state.totals.reasons.count < Self.reasonsMax { state.totals.reasons.append(reason) }
+            if state.totals.reasons.count < Self.reasonsMax {
+                state.totals.reasons.append(reason)
+            }
         }
     }
 

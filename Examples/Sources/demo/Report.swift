@@ -40,13 +40,17 @@ final class Report: Sendable {
     func finish(json: Bool) {
         let results = results.withLock { $0 }
         if json {
-            for result in results { screen.print(object: result) }
+            for result in results {
+                screen.print(object: result)
+            }
             return
         }
         let failed = results.filter { !$0.passed }.count
         screen.printMessage("")
         screen.printMessage("Summary: \(results.count - failed) of \(results.count) checks passed")
-        for result in results { screen.printMessage(Self.line(result)) }
+        for result in results {
+            screen.printMessage(Self.line(result))
+        }
         screen.printMessage("")
         screen.printMessage(Self.failedColumnNote)
     }

@@ -19,7 +19,9 @@ final class Screen: Sendable {
     func printMessage(_ message: String) {
         guard !isQuiet else { return }
         table.withLock { table in
-            guard isTerminal else { return write(message + "\n") }
+            guard isTerminal else {
+                return write(message + "\n")
+            }
             write(erasing(table) + message + "\n" + joined(table))
         }
     }

@@ -41,8 +41,11 @@ final class ShopClient {
 
     /// Returns a product's HTML page, and whether it came from the response cache.
     func page(_ id: Int, query: String = "") async throws -> (html: String, isHit: Bool) {
-        let answer = try await send(.GET, "/pages/\(id)\(query)", timeout: .seconds(5)), html = String(buffer: answer.body)
-        guard answer.status == 200 else { throw UnexpectedResponse(request: "GET /pages/\(id)", status: answer.status, text: html) }
+        let answer = try await send(.GET, "/pages/\(id)\(query)", timeout: .seconds(5))
+        let html = String(buffer: answer.body)
+        guard answer.status == 200 else {
+            throw UnexpectedResponse(request: "GET /pages/\(id)", status: answer.status, text: html)
+        }
         return (html, answer.isCached)
     }
 
@@ -103,25 +106,37 @@ final class ShopClient {
     }
 
     private func request<Value: Decodable>(
-        _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount = .seconds(5), as type: Value.Type
+        _ method: HTTPMethod,
+        _ path: String,
+        body: ByteBuffer? = nil,
+        timeout: TimeAmount = .seconds(5),
+        as type: Value.Type
     ) async throws -> Value {
         let answer = try await send(method, path, body: body, timeout: timeout)
         guard answer.status == 200 else {
             throw UnexpectedResponse(
-                request: "\(shop.name): \(method) \(path)", status: answer.status, text: String(buffer: answer.body))
+                request: "\(shop.name): \(method) \(path)",
+                status: answer.status,
+                text: String(buffer: answer.body)
+            )
         }
         return try JSONDecoder().decode(type, from: answer.body)
     }
 
     private func send(
-        _ method: HTTPMethod, _ path: String, body: ByteBuffer? = nil, timeout: TimeAmount
+        _ method: HTTPMethod,
+        _ path: String,
+        body: ByteBuffer? = nil,
+        timeout: TimeAmount
     ) async throws -> HTTPResponse {
         let connection = try await opened()
         return try await connection.send(method, path, body: body, timeout: timeout)
     }
 
     private func opened() async throws -> HTTPConnection {
-        if let connection, connection.isOpen { return connection }
+        if let connection, connection.isOpen {
+            return connection
+        }
         let fresh = try await HTTPConnection.open(port: try await shop.httpPort())
         connection = fresh
         return fresh

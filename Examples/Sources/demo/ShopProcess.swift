@@ -66,11 +66,19 @@ final class ShopProcess: Sendable {
             options.processGroupID = 0  // Deliver Ctrl-C only to the demo, which then stops the shops in its own order.
             options.teardownSequence = [.gracefulShutDown(allowedDurationToNextStep: .seconds(5))]
             let log = try FileDescriptor.open(
-                FilePath(log), .writeOnly, options: [.create, .append, .closeOnExec], permissions: .ownerReadWrite)
+                FilePath(log),
+                .writeOnly,
+                options: [.create, .append, .closeOnExec],
+                permissions: .ownerReadWrite
+            )
             let result = try await Subprocess.run(
-                .path(FilePath(settings.executable)), arguments: Arguments(arguments),
-                environment: .inherit.updating(["SHOP_SECRET": settings.secret]), platformOptions: options,
-                input: .inputWriter, output: .sequence, error: .fileDescriptor(log, closeAfterSpawningProcess: true)
+                .path(FilePath(settings.executable)),
+                arguments: Arguments(arguments),
+                environment: .inherit.updating(["SHOP_SECRET": settings.secret]),
+                platformOptions: options,
+                input: .inputWriter,
+                output: .sequence,
+                error: .fileDescriptor(log, closeAfterSpawningProcess: true)
             ) { execution in
                 self.state.withLock { $0.processID = execution.processIdentifier.value }
                 defer { self.state.withLock { $0.processID = nil } }
@@ -169,8 +177,10 @@ extension TerminationStatus {
     /// Describes how the process ended, such as "exit status 0" or "killed by signal 9".
     var summary: String {
         switch self {
-        case .exited(let code): return "exit status \(code)"
-        case .signaled(let signal): return "killed by signal \(signal)"
+        case .exited(let code):
+            return "exit status \(code)"
+        case .signaled(let signal):
+            return "killed by signal \(signal)"
         }
     }
 }

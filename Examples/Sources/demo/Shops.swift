@@ -39,12 +39,16 @@ final class Shops: Sendable {
                 state.isClosed = true
                 return state.waiting
             }
-            for shop in abandoned { shop.abandon() }
+            for shop in abandoned {
+                shop.abandon()
+            }
         }
     }
 
     /// Makes the database queries of all shops fail. The failures continue until the caller ends the returned outage.
-    func breakDatabase() throws -> DatabaseOutage { try DatabaseOutage(settings.database) }
+    func breakDatabase() throws -> DatabaseOutage {
+        try DatabaseOutage(settings.database)
+    }
 
     /// The shops that are expected to be running, in the order in which they were started.
     var all: [ShopProcess] { state.withLock { $0.running } }
@@ -102,8 +106,12 @@ final class Shops: Sendable {
             do {
                 let statistics = try await client.statistics()
                 if statistics.memberCount == members {
-                    if !ready { return }
-                    if await client.isReady() { return }
+                    if !ready {
+                        return
+                    }
+                    if await client.isReady() {
+                        return
+                    }
                 }
                 seen = "\(statistics.members), ready: \(statistics.isReady)"
             } catch let error as ShopProcess.EndedEarly {
@@ -129,7 +137,9 @@ enum FreePorts {
             channels.append(channel)
             ports.append(channel.localAddress?.port ?? 0)
         }
-        for channel in channels { try await channel.close() }
+        for channel in channels {
+            try await channel.close()
+        }
         return ports
     }
 }

@@ -81,7 +81,9 @@ final class Traffic: Sendable {
                 shop.recorder.failure("\(shop.name): \(error)")
                 connection?.close()
                 connection = nil
-                if shop.isStopping { return }
+                if shop.isStopping {
+                    return
+                }
                 try? await Task.sleep(for: .milliseconds(20))
             }
         }

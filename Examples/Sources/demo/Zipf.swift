@@ -49,7 +49,11 @@ struct Zipf: Sendable {
         var high = cumulative.count - 1
         while low < high {  // Find the first rank whose cumulative sum exceeds the drawn number.
             let middle = (low + high) / 2
-            if cumulative[middle] > sample { high = middle } else { low = middle + 1 }
+            if cumulative[middle] > sample {
+                high = middle
+            } else {
+                low = middle + 1
+            }
         }
         return ids[low]
     }

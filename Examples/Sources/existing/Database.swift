@@ -24,13 +24,17 @@ actor Database {
 
     func save(_ product: Product) throws {
         var names = names
-        guard names.indices.contains(product.id) else { throw HTTPError(.notFound) }
+        guard names.indices.contains(product.id) else {
+            throw HTTPError(.notFound)
+        }
         names[product.id] = product.name
         try Data(names.joined(separator: "\n").utf8).write(to: file, options: .atomic)
     }
 
     private var names: [String] {
-        guard let data = try? Data(contentsOf: file) else { return ["Lamp", "Sofa", "Desk"] }
+        guard let data = try? Data(contentsOf: file) else {
+            return ["Lamp", "Sofa", "Desk"]
+        }
         return String(decoding: data, as: UTF8.self).components(separatedBy: "\n")
     }
 }

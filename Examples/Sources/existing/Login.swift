@@ -1,6 +1,8 @@
 import Hummingbird
 
-struct User: ResponseCodable { var name: String }
+struct User: ResponseCodable {
+    var name: String
+}
 
 /// A stand-in for the application's existing login routes, which work with any session storage. See hummingbird-auth for a complete
 /// solution.

@@ -2,7 +2,9 @@ import Hummingbird
 
 /// The login routes. Sessions are shared, so every instance recognizes a user regardless of which one handled the login.
 struct Accounts<Storage: PersistDriver>: Sendable {
-    struct User: ResponseCodable { var name: String }
+    struct User: ResponseCodable {
+        var name: String
+    }
 
     let sessions: Storage
 
@@ -26,7 +28,9 @@ struct Accounts<Storage: PersistDriver>: Sendable {
             return user
         }
         router.post("logout") { request, _ in
-            if let id = request.cookies["session"]?.value { try await sessions.remove(key: id) }
+            if let id = request.cookies["session"]?.value {
+                try await sessions.remove(key: id)
+            }
             return HTTPResponse.Status.noContent
         }
     }

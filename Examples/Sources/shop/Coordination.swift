@@ -42,11 +42,18 @@ final class Coordination: Service {
             self.state.withLock { $0.jobToken = lease.token }
             defer { self.state.withLock { $0.jobToken = nil } }
             // A real job would query the database in this loop. This one only shows where it runs.
-            while true { try await Task.sleep(for: .minutes(1)) }
+            while true {
+                try await Task.sleep(for: .minutes(1))
+            }
         }
         async let job: Void = stocktaking.run()
         for await event in announcements.subscribe(to: "everyone").cancelOnGracefulShutdown() {
-            let text: String? = if case .message(let text) = event { text } else { nil }
+            let text: String? =
+                if case .message(let text) = event {
+                    text
+                } else {
+                    nil
+                }
             state.withLock { $0.announcements = $0.announcements.suffix(Self.announcementsMax - 1) + [text] }
         }
         try await job

@@ -23,11 +23,15 @@ enum FileLock {
     /// Runs `body` while holding an exclusive lock on the file. The file is created if necessary and is never deleted.
     static func with<Result>(path: String, timeout: Duration, _ body: () async throws -> Result) async throws -> Result {
         let descriptor = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else { throw OpenFailed(path: path, code: errno) }
+        guard descriptor >= 0 else {
+            throw OpenFailed(path: path, code: errno)
+        }
         defer { close(descriptor) }
         let deadline = ContinuousClock.now + timeout
         while flock(descriptor, LOCK_EX | LOCK_NB) != 0 {
-            guard ContinuousClock.now < deadline else { throw TimedOut(path: path, timeout: timeout) }
+            guard ContinuousClock.now < deadline else {
+                throw TimedOut(path: path, timeout: timeout)
+            }
             try await Task.sleep(for: .milliseconds(20))
         }
         return try await body()

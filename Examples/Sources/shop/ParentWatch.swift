@@ -9,7 +9,9 @@ enum ParentWatch {
             var byte: UInt8 = 0
             while true {
                 let count = read(STDIN_FILENO, &byte, 1)
-                if count == 0 || (count < 0 && errno != EINTR) { break }
+                if count == 0 || (count < 0 && errno != EINTR) {
+                    break
+                }
             }
             kill(getpid(), SIGTERM)
             sleep(5)

@@ -19,8 +19,13 @@ extension CachePeer {
             cache.coalescedWaits = Int(counters.coalescedWaits)
         }
         var statistics = ShopStatistics(
-            members: snapshot.members.filter { $0.ownedSlots > 0 }.map(\.address).sorted(), memberCount: snapshot.memberCount,
-            isReady: readiness.isReady, cache: cache, databaseQueries: store.queryCount, productCount: store.productCount)
+            members: snapshot.members.filter { $0.ownedSlots > 0 }.map(\.address).sorted(),
+            memberCount: snapshot.memberCount,
+            isReady: readiness.isReady,
+            cache: cache,
+            databaseQueries: store.queryCount,
+            productCount: store.productCount
+        )
         statistics.staleRatings = Int(snapshot.caches[ProductPages.ratingsCacheName]?.staleValues ?? 0)
         return statistics
     }
@@ -29,7 +34,9 @@ extension CachePeer {
     /// down first. That includes a peer that fails to start, because the service group then shuts down the other services.
     func listeningAddress() async -> String? {
         while !Task.isCancelled && !Task.isShuttingDownGracefully {
-            if let address { return address }
+            if let address {
+                return address
+            }
             try? await Task.sleep(for: .milliseconds(10))
         }
         return nil
@@ -42,8 +49,13 @@ extension Cache where Key == Int {
         let found = try await explain(id)
         let addresses = Dictionary(members.map { ($0.id, $0.address) }, uniquingKeysWith: { first, _ in first })
         return ShopExplanation(
-            owner: found.ownerAddress, replicas: found.replicas.map { addresses[$0] ?? $0 }, isHeld: found.isHeld, stamp: found.stamp,
+            owner: found.ownerAddress,
+            replicas: found.replicas.map { addresses[$0] ?? $0 },
+            isHeld: found.isHeld,
+            stamp: found.stamp,
             ageSeconds: found.ageMilliseconds.map { Double($0) / 1_000 },
-            timeToLiveSeconds: found.ttlLeftMilliseconds.map { Double($0) / 1_000 }, lastRead: found.lastRead?.rawValue)
+            timeToLiveSeconds: found.ttlLeftMilliseconds.map { Double($0) / 1_000 },
+            lastRead: found.lastRead?.rawValue
+        )
     }
 }

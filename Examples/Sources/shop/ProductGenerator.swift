@@ -36,8 +36,13 @@ struct ProductGenerator {
                 + " and suited for \(word(Self.uses))."
         }
         return Product(
-            id: id, name: name, category: word(Self.categories), description: sentences.joined(separator: " "),
-            priceCents: 99 + 10 * number(below: 50_000), stock: number(below: 500))
+            id: id,
+            name: name,
+            category: word(Self.categories),
+            description: sentences.joined(separator: " "),
+            priceCents: 99 + 10 * number(below: 50_000),
+            stock: number(below: 500)
+        )
     }
 
     private static let qualities = [

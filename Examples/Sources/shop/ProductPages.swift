@@ -19,7 +19,8 @@ struct ProductPages: Sendable {
         let options = CacheOptions(ttl: .seconds(3_600), audit: .every(.seconds(1), grace: .seconds(1)))
         ratings = peer.cache(Self.ratingsCacheName, key: Int.self, value: Int.self, options: options) { try await store.rating($0) }
         pages = ResponseCache(peer, options: .init(ttl: .seconds(300)), dependsOn: [products, ratings])
-        (self.store, self.products) = (store, products)
+        self.store = store
+        self.products = products
     }
 
     func add(to router: Router<ShopContext>, productID: @escaping @Sendable (ShopContext) throws -> Int) {
@@ -35,7 +36,9 @@ struct ProductPages: Sendable {
     /// Renders a product, its rating, and the next three products as related ones.
     private func page(_ id: Int) async throws -> Response {
         async let related = products.getMany(id + 1...id + 3)
-        guard let product = try await products.get(id) else { throw HTTPError(.notFound, message: "There is no product \(id).") }
+        guard let product = try await products.get(id) else {
+            throw HTTPError(.notFound, message: "There is no product \(id).")
+        }
         let stars = try await ratings.get(id) ?? 0
         let links = try await related.values.sorted { $0.id < $1.id }.map { "<li><a href=\"/pages/\($0.id)\">\(escaped($0.name))</a>" }
         let html =
@@ -43,5 +46,7 @@ struct ProductPages: Sendable {
         return Response(status: .ok, headers: [.contentType: "text/html; charset=utf-8"], body: .init(byteBuffer: ByteBuffer(string: html)))
     }
 
-    private func escaped(_ text: String) -> String { text.replacing("&", with: "&amp;").replacing("<", with: "&lt;") }
+    private func escaped(_ text: String) -> String {
+        text.replacing("&", with: "&amp;").replacing("<", with: "&lt;")
+    }
 }

@@ -57,7 +57,8 @@ final class ProductStore: Sendable {
             CREATE TABLE products (
                 id INTEGER PRIMARY KEY, name TEXT NOT NULL, category TEXT NOT NULL, description TEXT NOT NULL,
                 priceCents INTEGER NOT NULL, stock INTEGER NOT NULL)
-            """)
+            """
+        )
         var generator = ProductGenerator(seed: 1)
         for id in 1...productCount {
             try upsert(generator.product(id: id), in: database)
@@ -69,16 +70,27 @@ final class ProductStore: Sendable {
     func product(_ id: Int) async throws -> Product? {
         queries.withLock {
             $0.total += 1
-            if $0.byProduct.indices.contains(id) { $0.byProduct[id] += 1 }
+            if $0.byProduct.indices.contains(id) {
+                $0.byProduct[id] += 1
+            }
         }
-        if queryDelay > .zero { try await Task.sleep(for: queryDelay) }
-        if FileManager.default.fileExists(atPath: outageMarkerPath) { throw DatabaseDown() }
+        if queryDelay > .zero {
+            try await Task.sleep(for: queryDelay)
+        }
+        if FileManager.default.fileExists(atPath: outageMarkerPath) {
+            throw DatabaseDown()
+        }
         return try await reader.withConnection { database in
             let query = "SELECT name, category, description, priceCents, stock FROM products WHERE id = ?"
             return try database.firstRow(query, [.integer(id)]) { row in
                 Product(
-                    id: id, name: row.text(at: 0), category: row.text(at: 1), description: row.text(at: 2),
-                    priceCents: row.integer(at: 3), stock: row.integer(at: 4))
+                    id: id,
+                    name: row.text(at: 0),
+                    category: row.text(at: 1),
+                    description: row.text(at: 2),
+                    priceCents: row.integer(at: 3),
+                    stock: row.integer(at: 4)
+                )
             }
         }
     }

@@ -117,9 +117,12 @@ final class SQLiteConnection {
         }
 
         switch sqlite3_step(statement) {
-        case SQLITE_ROW: return decode(Row(statement: statement))
-        case SQLITE_DONE: return nil
-        default: throw lastFailure
+        case SQLITE_ROW:
+            return decode(Row(statement: statement))
+        case SQLITE_DONE:
+            return nil
+        default:
+            throw lastFailure
         }
     }
 

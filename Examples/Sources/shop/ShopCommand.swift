@@ -24,7 +24,8 @@ struct ShopCommand: AsyncParsableCommand {
 
             Once it accepts requests, the shop prints 'listening http=HOST:PORT peer=HOST:PORT', followed by ' admin=HOST:PORT' if the \
             admin page is enabled. SIGTERM and SIGINT stop it gracefully.
-            """)
+            """
+    )
 
     @OptionGroup var options: ShopOptions
 
@@ -33,7 +34,9 @@ struct ShopCommand: AsyncParsableCommand {
         LoggingSystem.bootstrap(StreamLogHandler.standardError)
         var logger = Logger(label: "shop")
         logger.logLevel = settings.logLevel
-        if settings.exitWithParent { ParentWatch.start() }
+        if settings.exitWithParent {
+            ParentWatch.start()
+        }
 
         let store = try await openStore(settings)
         let peer = try CachePeer(configuration: settings.peerConfiguration(logger: logger))
@@ -45,7 +48,8 @@ struct ShopCommand: AsyncParsableCommand {
         // View counters exist only in the cache. With this preset, it takes two crashes to lose an acknowledged increment.
         let views = peer.cache("views", key: Int.self, value: Int.self, options: .cacheOnly())
         let routes = ShopRoutes(store: store, peer: peer, products: cache, views: views)
-        let router = routes.router(), coordination = Coordination(peer: peer)
+        let router = routes.router()
+        let coordination = Coordination(peer: peer)
         coordination.addRoutes(to: router)
         let server = Application(
             router: router,
@@ -56,7 +60,8 @@ struct ShopCommand: AsyncParsableCommand {
                 let admin = peer.adminAddress.map { " admin=\($0)" } ?? ""
                 StandardOutput.print("listening http=\(settings.host):\(port) peer=\(address)\(admin)")
             },
-            logger: logger)
+            logger: logger
+        )
 
         // Services stop in reverse order, so the peer is still running while the server answers its last requests.
         //
@@ -64,34 +69,46 @@ struct ShopCommand: AsyncParsableCommand {
         // cannot hand off its entries.
         let services = [peer as any Service, coordination, server].map {
             ServiceGroupConfiguration.ServiceConfiguration(
-                service: $0, successTerminationBehavior: .gracefullyShutdownGroup, failureTerminationBehavior: .gracefullyShutdownGroup)
+                service: $0,
+                successTerminationBehavior: .gracefullyShutdownGroup,
+                failureTerminationBehavior: .gracefullyShutdownGroup
+            )
         }
         var group = ServiceGroupConfiguration(
-            services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)
+            services: services,
+            gracefulShutdownSignals: [.sigterm, .sigint],
+            logger: logger
+        )
         group.maximumGracefulShutdownDuration = .seconds(20)
         do {
             try await ServiceGroup(configuration: group).run()
         } catch let error as PeerCacheError where error.code == .addressUnavailable {
             throw StartupError(
                 description: "\(error)\nSet the cache peer's address with --host (SHOP_HOST) and --peer-port (SHOP_PEER_PORT)"
-                    + (settings.adminPort == nil ? "." : ", and the admin port with --admin-port (SHOP_ADMIN_PORT)."))
+                    + (settings.adminPort == nil ? "." : ", and the admin port with --admin-port (SHOP_ADMIN_PORT).")
+            )
         } catch let error as IOError where [EADDRINUSE, EADDRNOTAVAIL, EACCES].contains(error.errnoCode) {
             // The peer reports its bind errors as `PeerCacheError`, so this error comes from the HTTP server.
             let reason = String(cString: strerror(error.errnoCode))
             throw StartupError(
                 description: "The HTTP server cannot listen on \(settings.host):\(settings.port): \(reason). "
-                    + "Set --port (SHOP_PORT) to a free port and --host (SHOP_HOST) to an address of this machine.")
+                    + "Set --port (SHOP_PORT) to a free port and --host (SHOP_HOST) to an address of this machine."
+            )
         }
     }
 
     private func openStore(_ settings: ShopSettings) async throws -> ProductStore {
         do {
             return try await ProductStore.open(
-                path: settings.database, productCount: settings.productCount, queryDelay: settings.queryDelay)
+                path: settings.database,
+                productCount: settings.productCount,
+                queryDelay: settings.queryDelay
+            )
         } catch let error as FileLock.OpenFailed {
             throw StartupError(
                 description: "--database (SHOP_DATABASE) is '\(settings.database)': \(error). "
-                    + "Use a path in a directory that exists and is writable.")
+                    + "Use a path in a directory that exists and is writable."
+            )
         }
     }
 }

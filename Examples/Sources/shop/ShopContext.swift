@@ -9,6 +9,7 @@ import ShopAPI
 struct ShopContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     var maxUploadSize: Int { 64 * 1024 }
+
     var responseEncoder: JSONEncoder {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
@@ -33,20 +34,38 @@ struct ProductBody: Decodable {
         if let bodyID = self.id, bodyID != id {
             throw HTTPError(.badRequest, message: "The product ID in the path (\(id)) does not match the ID in the body (\(bodyID)).")
         }
-        guard (1...200).contains(name.utf8.count) else { throw HTTPError(.badRequest, message: "name must be 1 to 200 bytes long.") }
-        guard category.utf8.count <= 200 else { throw HTTPError(.badRequest, message: "category must be at most 200 bytes.") }
-        guard description.utf8.count <= 10_000 else { throw HTTPError(.badRequest, message: "description must be at most 10000 bytes.") }
-        guard priceCents >= 0 else { throw HTTPError(.badRequest, message: "priceCents is \(priceCents); it must not be negative.") }
-        guard stock >= 0 else { throw HTTPError(.badRequest, message: "stock is \(stock); it must not be negative.") }
+        guard (1...200).contains(name.utf8.count) else {
+            throw HTTPError(.badRequest, message: "name must be 1 to 200 bytes long.")
+        }
+        guard category.utf8.count <= 200 else {
+            throw HTTPError(.badRequest, message: "category must be at most 200 bytes.")
+        }
+        guard description.utf8.count <= 10_000 else {
+            throw HTTPError(.badRequest, message: "description must be at most 10000 bytes.")
+        }
+        guard priceCents >= 0 else {
+            throw HTTPError(.badRequest, message: "priceCents is \(priceCents); it must not be negative.")
+        }
+        guard stock >= 0 else {
+            throw HTTPError(.badRequest, message: "stock is \(stock); it must not be negative.")
+        }
         return Product(
-            id: id, name: name, category: category, description: description, priceCents: priceCents, stock: stock)
+            id: id,
+            name: name,
+            category: category,
+            description: description,
+            priceCents: priceCents,
+            stock: stock
+        )
     }
 }
 
 /// Middleware that turns an unexpected error into a response that describes it. Without this, the response body would be empty.
 struct ErrorResponseMiddleware: RouterMiddleware {
     func handle(
-        _ request: Request, context: ShopContext, next: @concurrent (Request, ShopContext) async throws -> Response
+        _ request: Request,
+        context: ShopContext,
+        next: @concurrent (Request, ShopContext) async throws -> Response
     ) async throws -> Response {
         do {
             return try await next(request, context)

@@ -44,7 +44,9 @@ struct ShopRoutes: Sendable {
 
     private func get(_ context: ShopContext) async throws -> Product {
         let id = try productID(context)
-        guard let product = try await products.get(id) else { throw HTTPError(.notFound, message: "There is no product \(id).") }
+        guard let product = try await products.get(id) else {
+            throw HTTPError(.notFound, message: "There is no product \(id).")
+        }
         return product
     }
 
@@ -79,7 +81,9 @@ struct ShopRoutes: Sendable {
         let existed = try await store.delete(id)
         // Invalidate even if the database had no such product, because it may still be cached.
         await products.invalidate(id)
-        guard existed else { throw HTTPError(.notFound, message: "There is no product \(id).") }
+        guard existed else {
+            throw HTTPError(.notFound, message: "There is no product \(id).")
+        }
         return .noContent
     }
 
@@ -101,7 +105,9 @@ struct ShopRoutes: Sendable {
 
     private func stored(_ context: ShopContext) async throws -> Product {
         let id = try productID(context)
-        guard let product = try await store.product(id) else { throw HTTPError(.notFound, message: "There is no product \(id).") }
+        guard let product = try await store.product(id) else {
+            throw HTTPError(.notFound, message: "There is no product \(id).")
+        }
         return product
     }
 
@@ -116,7 +122,9 @@ struct ShopRoutes: Sendable {
     }
 
     private func ready() async -> EditedResponse<String> {
-        guard peer.readiness.isReady else { return EditedResponse(status: .serviceUnavailable, response: "the cache peer is not ready\n") }
+        guard peer.readiness.isReady else {
+            return EditedResponse(status: .serviceUnavailable, response: "the cache peer is not ready\n")
+        }
         guard await store.isReachable() else {
             return EditedResponse(status: .serviceUnavailable, response: "the database is unreachable\n")
         }
@@ -126,7 +134,9 @@ struct ShopRoutes: Sendable {
     private func queries(_ request: Request) throws -> ShopQueries {
         let first = try productID(request.uri.queryParameters["first"].map(String.init) ?? "1")
         let last = try productID(request.uri.queryParameters["last"].map(String.init) ?? "\(Product.idMax)")
-        guard first <= last else { throw HTTPError(.badRequest, message: "first=\(first) is greater than last=\(last).") }
+        guard first <= last else {
+            throw HTTPError(.badRequest, message: "first=\(first) is greater than last=\(last).")
+        }
         return ShopQueries(byProduct: store.queryCounts(in: first...last))
     }
 
@@ -137,7 +147,9 @@ struct ShopRoutes: Sendable {
     private func productID(_ text: String) throws -> Int {
         guard let id = Int(text), (1...Product.idMax).contains(id) else {
             throw HTTPError(
-                .badRequest, message: "'\(text.prefix(40))' is not a valid product ID. Use a number from 1 to \(Product.idMax).")
+                .badRequest,
+                message: "'\(text.prefix(40))' is not a valid product ID. Use a number from 1 to \(Product.idMax)."
+            )
         }
         return id
     }

@@ -28,11 +28,21 @@ struct ShopSettings {
             configuration.bind = .init(host: host, port: peerPort ?? 7600)
             configuration.discovery = discovery ?? .none
         }
-        if let cluster { configuration.cluster = cluster }
-        if let secret { configuration.security = .sharedSecret(secret) }
-        if let memoryMegabytes { configuration.memory = .megabytes(memoryMegabytes) }
-        if let adminPort { configuration.admin = .init(port: adminPort) }
-        if let name { configuration.identity.name = name }
+        if let cluster {
+            configuration.cluster = cluster
+        }
+        if let secret {
+            configuration.security = .sharedSecret(secret)
+        }
+        if let memoryMegabytes {
+            configuration.memory = .megabytes(memoryMegabytes)
+        }
+        if let adminPort {
+            configuration.admin = .init(port: adminPort)
+        }
+        if let name {
+            configuration.identity.name = name
+        }
         return configuration
     }
 }
@@ -108,7 +118,8 @@ struct ShopOptions: ParsableArguments {
             memoryMegabytes: try number(memoryMB, "--memory-mb", "SHOP_MEMORY_MB", in: 2...1_048_576),
             queryDelay: .milliseconds(try number(queryDelayMS, "--query-delay-ms", "SHOP_QUERY_DELAY_MS", in: 0...60_000) ?? 3),
             logLevel: logLevel,
-            exitWithParent: exitWithParent)
+            exitWithParent: exitWithParent
+        )
     }
 
     private func discovery() throws -> CachePeerConfiguration.Discovery? {
@@ -116,21 +127,28 @@ struct ShopOptions: ParsableArguments {
         if let colon = dns.lastIndex(of: ":"), let port = Int(dns[dns.index(after: colon)...]) {
             return .dns(String(dns[..<colon]), port: port)
         }
-        guard dns.isEmpty else { throw ValidationError("--dns (SHOP_DNS) is '\(dns)'. Use a name and a port, such as shop-peers:7600.") }
+        guard dns.isEmpty else {
+            throw ValidationError("--dns (SHOP_DNS) is '\(dns)'. Use a name and a port, such as shop-peers:7600.")
+        }
         let peers = try (setting(peers, "SHOP_PEERS") ?? "").split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
         for peer in peers {
             guard let colon = peer.lastIndex(of: ":"), let port = UInt16(peer[peer.index(after: colon)...]), port > 0 else {
                 throw StartupError(
-                    description: "--peers (SHOP_PEERS) contains '\(peer)'. Use a host and a port in 1...65535, such as 127.0.0.1:7600.")
+                    description: "--peers (SHOP_PEERS) contains '\(peer)'. Use a host and a port in 1...65535, such as 127.0.0.1:7600."
+                )
             }
         }
         return peers.isEmpty ? nil : .peers(peers)
     }
 
     private func setting<Value: LosslessStringConvertible>(_ option: Value?, _ variable: String) throws -> Value? {
-        if let option { return option }
+        if let option {
+            return option
+        }
         guard let text = ProcessInfo.processInfo.environment[variable] else { return nil }
-        guard let value = Value(text) else { throw ValidationError("\(variable) is '\(text)'. Use a whole number.") }
+        guard let value = Value(text) else {
+            throw ValidationError("\(variable) is '\(text)'. Use a whole number.")
+        }
         return value
     }
 

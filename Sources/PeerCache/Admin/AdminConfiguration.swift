@@ -25,26 +25,39 @@ extension CachePeerConfiguration {
 extension CachePeerConfiguration.Admin {
     func validate() throws(PeerCacheError) {
         func check(_ isValid: Bool, _ property: String, _ value: String, _ allowed: String) throws(PeerCacheError) {
-            if !isValid { throw PeerCacheError(.invalidConfiguration, "admin.\(property) is \(value); \(allowed)") }
+            if !isValid {
+                throw PeerCacheError(.invalidConfiguration, "admin.\(property) is \(value); \(allowed)")
+            }
         }
         try check(0...65_535 ~= port, "port", "\(port)", "use 0 (the system chooses) or 1...65535")
         try check(
-            !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" }, "host", "\"\(host)\"",
-            "use a name or an IP address, for example \"0.0.0.0\"")
+            !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" },
+            "host",
+            "\"\(host)\"",
+            "use a name or an IP address, for example \"0.0.0.0\""
+        )
         guard let token else {
             return try check(
-                isLoopback, "token", "not set, while admin.host \"\(host)\" is not a loopback address",
-                "use 16 or more random characters, for example from `openssl rand -hex 16`")
+                isLoopback,
+                "token",
+                "not set, while admin.host \"\(host)\" is not a loopback address",
+                "use 16 or more random characters, for example from `openssl rand -hex 16`"
+            )
         }
         // Report only the token's length, because error messages end up in logs.
         try check(16...256 ~= token.utf8.count, "token", "\(token.utf8.count) bytes long", "use 16...256 characters")
         try check(
-            token.utf8.allSatisfy { 0x21...0x7E ~= $0 }, "token", "not printable ASCII",
-            "use letters, digits and punctuation without white space, and check for a trailing newline if it was read from a file")
+            token.utf8.allSatisfy { 0x21...0x7E ~= $0 },
+            "token",
+            "not printable ASCII",
+            "use letters, digits and punctuation without white space, and check for a trailing newline if it was read from a file"
+        )
     }
 
     var isLoopback: Bool {
-        if host == "localhost" { return true }
+        if host == "localhost" {
+            return true
+        }
         guard let address = try? SocketAddress(ipAddress: host, port: 0) else { return false }
         return address.ipAddress == "::1" || address.ipAddress?.hasPrefix("127.") == true
     }

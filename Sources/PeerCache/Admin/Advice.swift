@@ -29,7 +29,8 @@ extension CachePeer {
                 }
                 self.logger.notice(
                     "\(finding.title). \(finding.detail) \(finding.remedy)",
-                    metadata: [LogKey.reason.rawValue: "to silence this: silencedAdvice = [.\(advice.rawValue)]"])
+                    metadata: [LogKey.reason.rawValue: "to silence this: silencedAdvice = [.\(advice.rawValue)]"]
+                )
             }
         }
     }

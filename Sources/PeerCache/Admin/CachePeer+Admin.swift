@@ -11,17 +11,26 @@ extension CachePeer {
     /// Runs `body` while the admin port is open, if one is configured.
     func withAdmin(_ body: () async throws -> Void) async throws {
         // If the event loops have been shut down, the port cannot be opened. Run `body` anyway, so that `body` reports the error.
-        guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else { return try await body() }
+        guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else {
+            return try await body()
+        }
         let server = AdminServer(source: PeerAdminSource(peer: self), token: settings.token)
-        do { try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup) } catch {
+        do {
+            try await server.start(host: settings.host, port: settings.port, group: configuration.eventLoopGroup)
+        } catch {
             throw PeerCacheError(
                 .addressUnavailable,
                 "admin: cannot listen on \(settings.host), port \(settings.port). Use a free port and an address of this machine.",
-                underlying: error)
+                underlying: error
+            )
         }
         metrics.adminServer.withLock { $0 = server }
         let result: Result<Void, any Error>
-        do { result = .success(try await body()) } catch { result = .failure(error) }
+        do {
+            result = .success(try await body())
+        } catch {
+            result = .failure(error)
+        }
         metrics.adminServer.withLock { $0 = nil }
         await server.stop()
         try result.get()
@@ -30,7 +39,9 @@ extension CachePeer {
     /// This peer's status as JSON, or nil if the peer is not listening.
     var statusJSON: [UInt8]? { cluster.lifecycle.transport == nil ? nil : metrics.recent.json(statistics) }
 
-    func clusterStatus() async -> ClusterStatus { await metrics.collector.status { self.metrics.recent.status(self.statistics) } }
+    func clusterStatus() async -> ClusterStatus {
+        await metrics.collector.status { self.metrics.recent.status(self.statistics) }
+    }
 }
 
 /// Supplies the admin port with the state of a peer.
@@ -40,24 +51,41 @@ private struct PeerAdminSource: AdminDataSource {
     var isReady: Bool { peer.readiness.isReady }
     var cacheNames: [String] { peer.engine.caches.all.map(\.name) }
 
-    func metrics() -> (contentType: String, body: ByteBuffer) { (MetricsPage.contentType, MetricsPage.text(peer.statistics)) }
+    func metrics() -> (contentType: String, body: ByteBuffer) {
+        (MetricsPage.contentType, MetricsPage.text(peer.statistics))
+    }
 
-    func clusterStatus() async -> ClusterStatus { await peer.clusterStatus() }
+    func clusterStatus() async -> ClusterStatus {
+        await peer.clusterStatus()
+    }
 
-    func keysAreSecret(in cache: String) -> Bool { peer.engine.caches[cache]?.keysAreSecret == true }
+    func keysAreSecret(in cache: String) -> Bool {
+        peer.engine.caches[cache]?.keysAreSecret == true
+    }
 
     func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
         guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
-        let key = cache.key(key), lastRead = cache.history.last(key.hash)
+        let key = cache.key(key)
+        let lastRead = cache.history.last(key.hash)
         let found: KeyExplanation
-        do { found = try await KeyExplanation(of: key, in: cache) } catch {
+        do {
+            found = try await KeyExplanation(of: key, in: cache)
+        } catch {
             throw KeyLookupError(message: error.coded?.message ?? "\(error)")
         }
         return KeyReport(
-            slot: found.slot, owner: found.owner, replicas: found.replicas, answeredBy: found.answeredBy, isStored: found.isHeld,
-            stamp: found.stamp, ttlLeftMilliseconds: found.ttlLeftMilliseconds, hasNearCopy: found.hasNearCopy, lastRead: lastRead,
+            slot: found.slot,
+            owner: found.owner,
+            replicas: found.replicas,
+            answeredBy: found.answeredBy,
+            isStored: found.isHeld,
+            stamp: found.stamp,
+            ttlLeftMilliseconds: found.ttlLeftMilliseconds,
+            hasNearCopy: found.hasNearCopy,
+            lastRead: lastRead,
             lastEvent: found.lastEvent.map { KeyReport.Event(loss: $0.loss?.wire, millisecondsAgo: $0.millisecondsAgo, peer: $0.peer) },
-            dropReason: found.dropReason)
+            dropReason: found.dropReason
+        )
     }
 }
 

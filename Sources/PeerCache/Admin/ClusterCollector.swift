@@ -13,6 +13,7 @@ final class ClusterCollector: Sendable {
         var latest: (status: ClusterStatus, nanoseconds: Int64)?
         var waiting: [CheckedContinuation<ClusterStatus, Never>] = []
     }
+
     private let state = Lock(State())
     private static let requestTimeout = RequestTimeout(.milliseconds(800))
     /// The maximum number of concurrent status requests. It bounds memory, because each response can be up to 256 KiB.
@@ -22,7 +23,9 @@ final class ClusterCollector: Sendable {
     private let redisPorts: RedisPortMonitor
 
     init(_ configuration: CachePeerConfiguration, cluster: Cluster, redisPorts: RedisPortMonitor) {
-        (self.configuration, self.cluster, self.redisPorts) = (configuration, cluster, redisPorts)
+        self.configuration = configuration
+        self.cluster = cluster
+        self.redisPorts = redisPorts
     }
 
     /// - Parameter local: Returns the status of this peer.
@@ -30,14 +33,20 @@ final class ClusterCollector: Sendable {
         await withCheckedContinuation { continuation in
             let now = ClusterClock.monotonicNanoseconds
             let (fresh, isFirstWaiter): (ClusterStatus?, Bool) = state.withLock { state in
-                if let latest = state.latest, now - latest.nanoseconds < 1_000_000_000 { return (latest.status, false) }
+                if let latest = state.latest, now - latest.nanoseconds < 1_000_000_000 {
+                    return (latest.status, false)
+                }
                 state.waiting.append(continuation)
                 return (nil, state.waiting.count == 1)
             }
-            if let fresh { return continuation.resume(returning: fresh) }
+            if let fresh {
+                return continuation.resume(returning: fresh)
+            }
             guard isFirstWaiter else { return }
             let started = cluster.tasks.start { self.resumeWaiters(self.status(await self.collect(), local)) }
-            if started == nil { resumeWaiters(status([:], local)) }
+            if started == nil {
+                resumeWaiters(status([:], local))
+            }
         }
     }
 
@@ -46,14 +55,23 @@ final class ClusterCollector: Sendable {
             state.latest = (status, ClusterClock.monotonicNanoseconds)
             return exchange(&state.waiting, with: [])
         }
-        for waiter in waiting { waiter.resume(returning: status) }
+        for waiter in waiting {
+            waiter.resume(returning: status)
+        }
     }
 
     private func collect() async -> [PeerID: PeerStatus] {
         await withTaskGroup(of: (PeerID, PeerStatus?).self) { group in
-            var remaining = cluster.routing.reachableMembers.makeIterator(), statuses: [PeerID: PeerStatus] = [:]
-            func requestNext() { if let peer = remaining.next() { group.addTask { (peer, await self.fetchStatus(peer)) } } }
-            for _ in 0..<Self.concurrentRequestsMax { requestNext() }
+            var remaining = cluster.routing.reachableMembers.makeIterator()
+            var statuses: [PeerID: PeerStatus] = [:]
+            func requestNext() {
+                if let peer = remaining.next() {
+                    group.addTask { (peer, await self.fetchStatus(peer)) }
+                }
+            }
+            for _ in 0..<Self.concurrentRequestsMax {
+                requestNext()
+            }
             while let (peer, reported) = await group.next() {
                 statuses[peer] = reported
                 requestNext()
@@ -70,24 +88,39 @@ final class ClusterCollector: Sendable {
     }
 
     private func status(_ statuses: [PeerID: PeerStatus], _ localStatus: () -> PeerStatus) -> ClusterStatus {
-        let routing = cluster.routing, owned = routing.placement.ownedSlotCounts, now = cluster.milliseconds
+        let routing = cluster.routing
+        let owned = routing.placement.ownedSlotCounts
+        let now = cluster.milliseconds
         func seconds(since clock: UInt64) -> Int? {
             clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
             let departedSeconds = member.status.isPresent ? nil : seconds(since: member.since) ?? .max
-            if let departedSeconds, departedSeconds > ClusterStatus.departedSecondsMax { return nil }
+            if let departedSeconds, departedSeconds > ClusterStatus.departedSecondsMax {
+                return nil
+            }
             let isMe = member.record.id == cluster.me
             return ClusterStatus.Member(
-                id: member.record.id.description, name: member.record.name, address: member.record.address.description,
-                zone: member.record.zone, status: member.status, cause: member.cause, secondsSinceDeparture: departedSeconds,
+                id: member.record.id.description,
+                name: member.record.name,
+                address: member.record.address.description,
+                zone: member.record.zone,
+                status: member.status,
+                cause: member.cause,
+                secondsSinceDeparture: departedSeconds,
                 uptimeSeconds: seconds(since: member.record.started),
                 ownedSlots: routing.placement.index(of: member.record.id).map { owned[$0] } ?? 0,
-                reported: isMe ? localStatus() : statuses[member.record.id])
+                reported: isMe ? localStatus() : statuses[member.record.id]
+            )
         }
         return ClusterStatus(
-            cluster: configuration.cluster, me: cluster.me.description, isObserver: cluster.isObserver, members: members,
+            cluster: configuration.cluster,
+            me: cluster.me.description,
+            isObserver: cluster.isObserver,
+            members: members,
             silenced: Set(configuration.silencedAdvice.compactMap { AdviceKind(rawValue: $0.rawValue) }),
-            memorySetting: configuration.settingNames.memory, observerRedisClients: cluster.isObserver ? redisPorts.recent : nil)
+            memorySetting: configuration.settingNames.memory,
+            observerRedisClients: cluster.isObserver ? redisPorts.recent : nil
+        )
     }
 }

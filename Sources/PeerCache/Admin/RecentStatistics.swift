@@ -47,8 +47,13 @@ final class RecentStatistics: Sendable {
         var digest: (value: UInt64, since: Int64)?
         var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
 
-        mutating func trackDigest(_ value: UInt64, at now: Int64) { if digest?.value != value { digest = (value, now) } }
+        mutating func trackDigest(_ value: UInt64, at now: Int64) {
+            if digest?.value != value {
+                digest = (value, now)
+            }
+        }
     }
+
     private let state = Lock(State())
     private static let samplesMax = 7
     private let configuration: CachePeerConfiguration
@@ -56,16 +61,23 @@ final class RecentStatistics: Sendable {
     private let redisPorts: RedisPortMonitor
 
     init(_ configuration: CachePeerConfiguration, hotKeys: HotKeys, redisPorts: RedisPortMonitor) {
-        (self.configuration, self.hotKeys, self.redisPorts) = (configuration, hotKeys, redisPorts)
+        self.configuration = configuration
+        self.hotKeys = hotKeys
+        self.redisPorts = redisPorts
     }
+
     /// Returns the last minute's hit ratio, or nil if there were no reads. Includes estimates for half and for twice as much memory.
     func hitRatios(_ stats: PeerStatistics) -> HitRatios? {
-        let now = Sample(stats), before = state.withLock { $0.samples.first }, deltas = now.deltas(since: before)
+        let now = Sample(stats)
+        let before = state.withLock { $0.samples.first }
+        let deltas = now.deltas(since: before)
         let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
         return HitRatios(
-            reads: reads, hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
+            reads: reads,
+            hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
             lost: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? 0),
-            gained: now.missRatioEstimate.gainedByDouble - (before?.missRatioEstimate.gainedByDouble ?? 0))
+            gained: now.missRatioEstimate.gainedByDouble - (before?.missRatioEstimate.gainedByDouble ?? 0)
+        )
     }
 
     func recordSample(_ stats: PeerStatistics) {
@@ -91,18 +103,23 @@ final class RecentStatistics: Sendable {
                 }
             }
             state.samples.append(sample)
-            if state.samples.count > Self.samplesMax { state.samples.removeFirst() }
+            if state.samples.count > Self.samplesMax {
+                state.samples.removeFirst()
+            }
         }
     }
 
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
     func json(_ stats: @autoclosure () -> PeerStatistics) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
-        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 { return cached.bytes }
+        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 {
+            return cached.bytes
+        }
         var status = status(stats())
         guard var data = try? JSONEncoder().encode(status) else { return nil }
         if data.count > WireLimits.chunkBytes {  // This can happen if names have the maximum length and JSON escapes every character.
-            (status.cachesLeftOut, status.caches) = (status.cachesLeftOut + status.caches.count, [])
+            status.cachesLeftOut = status.cachesLeftOut + status.caches.count
+            status.caches = []
             guard let shorter = try? JSONEncoder().encode(status) else { return nil }
             data = shorter
         }
@@ -112,8 +129,11 @@ final class RecentStatistics: Sendable {
     }
 
     func status(_ stats: PeerStatistics) -> PeerStatus {
-        let now = Sample(stats), routing = stats.routing
-        func seconds(since start: Int64) -> Int { Int((now.nanoseconds - start) / 1_000_000_000) }
+        let now = Sample(stats)
+        let routing = stats.routing
+        func seconds(since start: Int64) -> Int {
+            Int((now.nanoseconds - start) / 1_000_000_000)
+        }
         let history: State = state.withLock { state in
             state.trackDigest(routing.digest, at: now.nanoseconds)
             return state
@@ -121,37 +141,59 @@ final class RecentStatistics: Sendable {
         let before = history.samples.first
         let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
         let record = routing.view?.member(routing.me)?.record
-        let memory = stats.memory, slots = stats.slots
+        let memory = stats.memory
+        let slots = stats.slots
         let caches = stats.caches.enumerated().map { index, cache in
             PeerStatus.Cache(
-                cache, now.caches[index], since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
+                cache,
+                now.caches[index],
+                since: before.flatMap { $0.caches.indices.contains(index) ? $0.caches[index] : nil },
                 failingSeconds: history.failingSince[index].map { seconds(since: $0) },
-                slowerThanLoaderSeconds: history.slowerThanLoaderSince[index].map { seconds(since: $0) })
+                slowerThanLoaderSeconds: history.slowerThanLoaderSince[index].map { seconds(since: $0) }
+            )
         }
         let selected =
             caches.count <= PeerStatus.cachesMax
             ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
         return PeerStatus(
-            id: routing.me.description, name: configuration.identity.name, zone: configuration.identity.zone,
-            address: record?.address.description ?? "", seconds: seconds(since: history.startedAt ?? now.nanoseconds),
-            reasons: stats.notReadyReasons, digest: String(routing.digest, radix: 16),
+            id: routing.me.description,
+            name: configuration.identity.name,
+            zone: configuration.identity.zone,
+            address: record?.address.description ?? "",
+            seconds: seconds(since: history.startedAt ?? now.nanoseconds),
+            reasons: stats.notReadyReasons,
+            digest: String(routing.digest, radix: 16),
             digestSeconds: seconds(since: history.digest?.since ?? now.nanoseconds),
             ownedSlots: routing.myIndex.map { routing.placement.ownedSlotCounts[$0] } ?? 0,
-            unsettled: slots.unsettled, owed: slots.owed, dirty: slots.dirty, silent: stats.nonVotingSlots,
-            storeBytes: memory.usedBytes, storeLimit: memory.limit, entries: memory.entries, nearEntries: stats.nearEntries,
-            connections: stats.connections.count, plainConnections: stats.plainConnections, loadersRunning: stats.loadersRunning,
+            unsettled: slots.unsettled,
+            owed: slots.owed,
+            dirty: slots.dirty,
+            silent: stats.nonVotingSlots,
+            storeBytes: memory.usedBytes,
+            storeLimit: memory.limit,
+            entries: memory.entries,
+            nearEntries: stats.nearEntries,
+            connections: stats.connections.count,
+            plainConnections: stats.plainConnections,
+            loadersRunning: stats.loadersRunning,
             regions: stats.regions.map(PeerStatus.Region.init),
-            residentBytes: ProcessStatistics.currentResidentBytes, window: window,
+            residentBytes: ProcessStatistics.currentResidentBytes,
+            window: window,
             processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / window },
             loopDelay: zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
             evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
-            caches: selected, cachesLeftOut: caches.count - selected.count, hotKeys: topKeys(stats, window: window),
-            readTrend: history.readTrend, loadTrend: history.loadTrend,
+            caches: selected,
+            cachesLeftOut: caches.count - selected.count,
+            hotKeys: topKeys(stats, window: window),
+            readTrend: history.readTrend,
+            loadTrend: history.loadTrend,
             hitsLostByHalf: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? now.missRatioEstimate.lostByHalf),
             hitsGainedByDouble: now.missRatioEstimate.gainedByDouble
                 - (before?.missRatioEstimate.gainedByDouble ?? now.missRatioEstimate.gainedByDouble),
-            unconfirmedRemovals: stats.pendingRemovals, settings: PeerStatus.Settings(configuration),
-            redisClients: redisPorts.recent)
+            unconfirmedRemovals: stats.pendingRemovals,
+            settings: PeerStatus.Settings(configuration),
+            redisClients: redisPorts.recent
+        )
     }
 
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
@@ -161,20 +203,30 @@ final class RecentStatistics: Sendable {
         return hotKeys.top(20).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
-                cache: cache.name, key: Self.describe(key: key.bytes, of: cache.types), share: fraction, readsPerSecond: reads / seconds)
+                cache: cache.name,
+                key: Self.describe(key: key.bytes, of: cache.types),
+                share: fraction,
+                readsPerSecond: reads / seconds
+            )
         }
     }
 
     /// Formats a key for display. Uses the cache's key type if it is known, and otherwise guesses the type from the bytes.
     static func describe(key bytes: [UInt8], of types: CacheTypes) -> String {
         let number = bytes.count == 8 ? bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
-        if types.key == "Swift.Int", let number { return "\(Int64(bitPattern: number))" }
-        if types.key == "Swift.UInt64", let number { return "\(number)" }
+        if types.key == "Swift.Int", let number {
+            return "\(Int64(bitPattern: number))"
+        }
+        if types.key == "Swift.UInt64", let number {
+            return "\(number)"
+        }
         if let text = String(validating: bytes, as: UTF8.self), text.isPrintable {
             let shown = text.unicodeScalars.map { $0.value < 0x20 ? $0.escaped(asASCII: true) : String($0) }.joined()
             return shown.count > 64 ? shown.prefix(63) + "…" : shown
         }
-        if let number, number < 1 << 48 { return "\(number)" }
+        if let number, number < 1 << 48 {
+            return "\(number)"
+        }
         let digits = bytes.prefix(32).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
         if bytes.count == 16 {
             return [digits[0..<4], digits[4..<6], digits[6..<8], digits[8..<10], digits[10..<16]].map { $0.joined() }.joined(separator: "-")
@@ -200,30 +252,43 @@ private struct CacheSample: Sendable {
         counts = Self.counters.map(cache.counters.value)
         counts[3] = cache.counters.misses
         evictions = UInt64(max(0, cache.store.evictions(of: cache.index)))
-        let gets = cache.metrics.operations.reading(.get), loads = cache.metrics.loadDuration.durations.reading(.all)
-        (readHistogram, readNanoseconds) = (gets.counts, gets.nanoseconds)
-        (loadHistogram, loadNanoseconds) = (loads.counts, loads.nanoseconds)
+        let gets = cache.metrics.operations.reading(.get)
+        let loads = cache.metrics.loadDuration.durations.reading(.all)
+        readHistogram = gets.counts
+        readNanoseconds = gets.nanoseconds
+        loadHistogram = loads.counts
+        loadNanoseconds = loads.nanoseconds
     }
 
     func since(_ before: CacheSample?) -> CacheSample {
         guard let before else { return self }
         var delta = self
-        for index in counts.indices { delta.counts[index] &-= before.counts[index] }
-        for index in readHistogram.indices { delta.readHistogram[index] &-= before.readHistogram[index] }
-        for index in loadHistogram.indices { delta.loadHistogram[index] &-= before.loadHistogram[index] }
+        for index in counts.indices {
+            delta.counts[index] &-= before.counts[index]
+        }
+        for index in readHistogram.indices {
+            delta.readHistogram[index] &-= before.readHistogram[index]
+        }
+        for index in loadHistogram.indices {
+            delta.loadHistogram[index] &-= before.loadHistogram[index]
+        }
         delta.evictions &-= before.evictions
         delta.readNanoseconds &-= before.readNanoseconds
         delta.loadNanoseconds &-= before.loadNanoseconds
         return delta
     }
+
     var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
     var missCount: UInt64 { counts[3] }
     var loadCount: UInt64 { counts[4] }
     var loadErrorCount: UInt64 { counts[5] }
+
     var isSlowerThanLoader: Bool {
         readCount > 0 && loadCount > 0
             && PeerStatus.Cache.Costs.isUseless(
-                read: Double(readNanoseconds) / Double(readCount), load: Double(loadNanoseconds) / Double(loadCount))
+                read: Double(readNanoseconds) / Double(readCount),
+                load: Double(loadNanoseconds) / Double(loadCount)
+            )
     }
 }
 
@@ -233,25 +298,46 @@ extension PeerStatus.Cache {
     ///   - failingSeconds: How long loads have been failing, if known.
     ///   - slowerThanLoaderSeconds: How long reads have been slower than loads.
     fileprivate init(
-        _ cache: UntypedCache, _ totals: CacheSample, since before: CacheSample?, failingSeconds: Int?, slowerThanLoaderSeconds: Int?
+        _ cache: UntypedCache,
+        _ totals: CacheSample,
+        since before: CacheSample?,
+        failingSeconds: Int?,
+        slowerThanLoaderSeconds: Int?
     ) {
-        let delta = totals.since(before), counts = delta.counts, usage = cache.store.usage(of: cache.index), options = cache.options
+        let delta = totals.since(before)
+        let counts = delta.counts
+        let usage = cache.store.usage(of: cache.index)
+        let options = cache.options
         self.init(
-            name: cache.name, isStrict: options.quorumSizes != nil, copies: options.copies, near: counts[0], own: counts[1],
+            name: cache.name,
+            isStrict: options.quorumSizes != nil,
+            copies: options.copies,
+            near: counts[0],
+            own: counts[1],
             peer: counts[2],
-            misses: counts[3], loads: counts[4], loadErrors: counts[5], refused: counts[6], writes: counts[7] + counts[8],
-            reads: delta.readHistogram, loaders: delta.loadHistogram, entries: usage.entries, bytes: usage.bytes,
+            misses: counts[3],
+            loads: counts[4],
+            loadErrors: counts[5],
+            refused: counts[6],
+            writes: counts[7] + counts[8],
+            reads: delta.readHistogram,
+            loaders: delta.loadHistogram,
+            entries: usage.entries,
+            bytes: usage.bytes,
             evictions: delta.evictions,
             isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),
             keysAreSecret: cache.keysAreSecret,
             failure: delta.loadErrorCount == 0
                 ? nil : cache.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
             costs: .init(
-                readSeconds: Double(delta.readNanoseconds) / 1e9, loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+                readSeconds: Double(delta.readNanoseconds) / 1e9,
+                loadSeconds: Double(delta.loadNanoseconds) / 1e9,
                 isUseless: delta.readCount == 0 ? nil : (slowerThanLoaderSeconds ?? 0) >= 600,
                 softMilliseconds: options.staleFor > .zero && cache.loader != nil
-                    ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil),
-            hasLoader: cache.loader != nil || totals.loadCount > 0)
+                    ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil
+            ),
+            hasLoader: cache.loader != nil || totals.loadCount > 0
+        )
         audit = cache.auditor.map { $0.summary(now: cache.cluster.milliseconds) }.map {
             PeerStatus.Audit(checked: $0.checked, stale: $0.stale, oldestSeconds: Int(clamping: $0.oldestMilliseconds / 1000))
         }
@@ -263,14 +349,19 @@ extension PeerStatus.LoadFailure {
         let options = cache.options
         let text =
             switch error {
-            case is CancellationError: "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
+            case is CancellationError:
+                "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
             // Show only the error's type, because its description could contain a secret key.
-            case _ where cache.keysAreSecret: "\(type(of: error))"
-            default: "\(error)"
+            case _ where cache.keysAreSecret:
+                "\(type(of: error))"
+            default:
+                "\(error)"
             }
         self.init(
-            text: String(text.prefix(Self.textMax)), seconds: seconds,
-            staleSeconds: max(0, Int(clamping: options.staleFor.components.seconds) - seconds))
+            text: String(text.prefix(Self.textMax)),
+            seconds: seconds,
+            staleSeconds: max(0, Int(clamping: options.staleFor.components.seconds) - seconds)
+        )
     }
 }
 

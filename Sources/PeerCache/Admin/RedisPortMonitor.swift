@@ -11,7 +11,10 @@ package struct RedisPortCounters: Sendable {
     package var refusedConnections: Int
 
     package init(clients: Int, clientsMax: Int, commands: Int, refusedConnections: Int) {
-        (self.clients, self.clientsMax, self.commands, self.refusedConnections) = (clients, clientsMax, commands, refusedConnections)
+        self.clients = clients
+        self.clientsMax = clientsMax
+        self.commands = commands
+        self.refusedConnections = refusedConnections
     }
 }
 
@@ -25,9 +28,12 @@ final class RedisPortMonitor: Sendable {
         mutating func sample() {
             samples.append((read(), ClusterClock.monotonicNanoseconds))
             // Seven samples span a minute.
-            if samples.count > 7 { samples.removeFirst() }
+            if samples.count > 7 {
+                samples.removeFirst()
+            }
         }
     }
+
     private let ports = Lock<[ObjectIdentifier: Port]>([:])
 
     func add(_ id: ObjectIdentifier, read: @escaping @Sendable () -> RedisPortCounters) {
@@ -36,9 +42,17 @@ final class RedisPortMonitor: Sendable {
         ports.withLock { $0[id] = port }
     }
 
-    func remove(_ id: ObjectIdentifier) { ports.withLock { $0[id] = nil } }
+    func remove(_ id: ObjectIdentifier) {
+        ports.withLock { $0[id] = nil }
+    }
 
-    func sample() { ports.withLock { ports in for id in ports.keys { ports[id]?.sample() } } }
+    func sample() {
+        ports.withLock { ports in
+            for id in ports.keys {
+                ports[id]?.sample()
+            }
+        }
+    }
 
     /// The combined activity of all ports over the last minute, or nil if no port is open.
     var recent: PeerStatus.RedisClients? {
@@ -46,7 +60,8 @@ final class RedisPortMonitor: Sendable {
         guard !ports.isEmpty else { return nil }
         return ports.reduce(into: PeerStatus.RedisClients()) { sum, port in
             guard let oldest = port.samples.first else { return }
-            let now = port.read(), seconds = max(1, Double(ClusterClock.monotonicNanoseconds - oldest.nanoseconds) / 1e9)
+            let now = port.read()
+            let seconds = max(1, Double(ClusterClock.monotonicNanoseconds - oldest.nanoseconds) / 1e9)
             sum.clients += now.clients
             sum.clientsMax += now.clientsMax
             sum.commandsPerSecond += Double(now.commands - oldest.counters.commands) / seconds
@@ -64,5 +79,7 @@ extension CachePeer {
         metrics.redisPorts.add(ObjectIdentifier(port), read: read)
     }
 
-    package func stopMonitoring(redisPort port: AnyObject) { metrics.redisPorts.remove(ObjectIdentifier(port)) }
+    package func stopMonitoring(redisPort port: AnyObject) {
+        metrics.redisPorts.remove(ObjectIdentifier(port))
+    }
 }

@@ -9,18 +9,23 @@ extension CachePeer {
             throw PeerCacheError(.invalidConfiguration, "An observer stores no values to check. Use a peer whose role is `.peer`.")
         }
         let caches = peers.flatMap(\.engine.caches.all)
-        var checked = 0, suspects: [(cache: UntypedCache, key: HashedKey, entry: AuditedEntry, loaded: AuditedEntry)] = []
+        var checked = 0
+        var suspects: [(cache: UntypedCache, key: HashedKey, entry: AuditedEntry, loaded: AuditedEntry)] = []
         for owner in caches {
             guard let source = ([owner] + caches).first(where: { $0.name == owner.name && $0.loader != nil }) else { continue }
             for key in owner.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.key) {
                 guard let entry = await owner.ownedEntry(key) else { continue }
                 checked += 1
                 guard let loaded = try await PeerCacheError.converting({ try await source.readSource(key) }) else { continue }
-                if source.differs(entry, from: loaded) { suspects.append((source, key, entry, loaded)) }
+                if source.differs(entry, from: loaded) {
+                    suspects.append((source, key, entry, loaded))
+                }
             }
         }
         // Wait until a value that contains the time in seconds has changed again.
-        if !suspects.isEmpty { try await ClusterClock.sleep(for: .seconds(1)) }
+        if !suspects.isEmpty {
+            try await ClusterClock.sleep(for: .seconds(1))
+        }
         var stale: [String] = []
         for (cache, key, entry, loaded) in suspects {
             guard try await PeerCacheError.converting({ try await cache.isStale(entry, of: key, earlier: loaded) }) else { continue }

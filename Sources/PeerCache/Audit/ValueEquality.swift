@@ -17,9 +17,14 @@ struct ValueEquality {
         guard depth < Self.depthMax, remainingSteps > 0 else { return true }
         guard type(of: first) == type(of: second) else { return false }
         // Check the type instead of casting the value, because a cast would unwrap optionals.
-        if type(of: first) is any Equatable.Type, let first = first as? any Equatable { return first.isEqual(to: second) }
-        let left = Mirror(reflecting: first), right = Mirror(reflecting: second)
-        if left.displayStyle == .enum, left.children.isEmpty { return right.children.isEmpty && "\(first)" == "\(second)" }
+        if type(of: first) is any Equatable.Type, let first = first as? any Equatable {
+            return first.isEqual(to: second)
+        }
+        let left = Mirror(reflecting: first)
+        let right = Mirror(reflecting: second)
+        if left.displayStyle == .enum, left.children.isEmpty {
+            return right.children.isEmpty && "\(first)" == "\(second)"
+        }
         if let first = first as? any ReflectedDictionary, let second = (second as? any ReflectedDictionary)?.erased {
             let first = first.erased
             return first.count == second.count
@@ -40,7 +45,9 @@ extension Dictionary: ReflectedDictionary {
 }
 
 extension Equatable {
-    fileprivate func isEqual(to other: Any) -> Bool { (other as? Self).map { $0 == self } ?? false }
+    fileprivate func isEqual(to other: Any) -> Bool {
+        (other as? Self).map { $0 == self } ?? false
+    }
 }
 
 extension Mirror {

@@ -10,6 +10,7 @@ extension ValueCodec where Value: Codable {
         ValueCodec(
             name: "msgpack",
             encode: { ByteBuffer(bytes: try MessagePack.encode($0)) },
-            decode: { try MessagePack.decode(Value.self, from: Array($0.readableBytesView)) })
+            decode: { try MessagePack.decode(Value.self, from: Array($0.readableBytesView)) }
+        )
     }
 }

@@ -8,7 +8,8 @@ extension ValueCodec where Value: SwiftProtobuf.Message {
         ValueCodec(
             name: "protobuf:\(Value.protoMessageName)",
             encode: { ByteBuffer(bytes: try $0.serializedBytes() as [UInt8]) },
-            decode: { try Value(serializedBytes: Array($0.readableBytesView)) })
+            decode: { try Value(serializedBytes: Array($0.readableBytesView)) }
+        )
     }
 }
 #endif

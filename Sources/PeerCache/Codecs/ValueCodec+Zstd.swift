@@ -20,7 +20,8 @@ extension ValueCodec {
                 let bytes = try self.encode(value)
                 return Zstandard.compress(bytes, skipping: headerBytes, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
             },
-            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, skipping: headerBytes, inflatedMax: inflatedMax) ?? bytes) })
+            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, skipping: headerBytes, inflatedMax: inflatedMax) ?? bytes) }
+        )
         codec.isVersioned = isVersioned
         codec.compressionOffset = headerBytes
         return codec
@@ -28,7 +29,9 @@ extension ValueCodec {
 }
 
 /// The error for a compressed value that is corrupt or exceeds the size limit.
-struct DecompressionError: Error { let reason: String }
+struct DecompressionError: Error {
+    let reason: String
+}
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 enum Zstandard {
@@ -37,7 +40,8 @@ enum Zstandard {
 
     /// Returns the compressed value, or nil if it should be stored uncompressed.
     static func compress(_ bytes: ByteBuffer, skipping headerBytes: Int, bytesMin: Int, inflatedMax: Int) -> ByteBuffer? {
-        let body = bytes.readableBytesView.dropFirst(headerBytes), startsWithMagic = body.starts(with: magicNumber)
+        let body = bytes.readableBytesView.dropFirst(headerBytes)
+        let startsWithMagic = body.starts(with: magicNumber)
         guard body.count <= inflatedMax, startsWithMagic || body.count >= max(1, bytesMin) else { return nil }
         var result = ByteBuffer()
         result.reserveCapacity(headerBytes + ZSTD_compressBound(body.count))
@@ -78,7 +82,9 @@ enum Zstandard {
                 let count = contexts.with { ZSTD_decompressDCtx($0.inflating, space.baseAddress, Int(size), body.baseAddress, body.count) }
                 return ZSTD_isError(count) == 0 ? count : 0
             }
-            guard count == Int(size) else { throw DecompressionError(reason: "The compressed value is corrupt.") }
+            guard count == Int(size) else {
+                throw DecompressionError(reason: "The compressed value is corrupt.")
+            }
             return result
         }
     }
@@ -105,14 +111,21 @@ enum Zstandard {
             let context = idle.withLock { $0.popLast() } ?? Context()
             defer {
                 let isPooled = idle.withLock { idle in
-                    if idle.count < Self.idleMax { idle.append(context) } else { return false }
+                    if idle.count < Self.idleMax {
+                        idle.append(context)
+                    } else {
+                        return false
+                    }
                     return true
                 }
-                if !isPooled { context.free() }
+                if !isPooled {
+                    context.free()
+                }
             }
             return body(context)
         }
     }
+
     private static let contexts = ContextPool()
 }
 #endif

@@ -25,7 +25,9 @@ public struct ValueCodec<Value: Sendable>: Sendable {
 
     /// Creates a codec from a format name and two closures.
     public init(
-        name: String, encode: @escaping @Sendable (Value) throws -> ByteBuffer, decode: @escaping @Sendable (ByteBuffer) throws -> Value
+        name: String,
+        encode: @escaping @Sendable (Value) throws -> ByteBuffer,
+        decode: @escaping @Sendable (ByteBuffer) throws -> Value
     ) {
         self.name = name
         self.encode = encode
@@ -54,7 +56,9 @@ extension ValueCodec where Value: Codable {
 enum JSONCoding {
     static func encode(_ value: some Encodable) throws -> ByteBuffer {
         try CodingStack.encoding(value) { isDepthChecked in
-            if !isDepthChecked { try Nesting.check(value) }
+            if !isDepthChecked {
+                try Nesting.check(value)
+            }
             let encoder = JSONEncoder()
             encoder.outputFormatting = .sortedKeys
             return ByteBuffer(data: try encoder.encode(value))
@@ -85,11 +89,13 @@ extension ValueCodec where Value == String {
     /// A codec that stores strings as UTF-8.
     public static var utf8: ValueCodec {
         ValueCodec(
-            name: "utf8", encode: { ByteBuffer(string: $0) },
+            name: "utf8",
+            encode: { ByteBuffer(string: $0) },
             decode: { buffer in
                 guard let text = String(validating: buffer.readableBytesView, as: UTF8.self) else { throw InvalidUTF8Error() }
                 return text
-            })
+            }
+        )
     }
 }
 
@@ -113,7 +119,8 @@ extension ValueCodec {
                 var bytes = bytes
                 guard bytes.readInteger(as: UInt64.self) != nil else { throw MissingVersionError() }
                 return try self.decode(bytes)
-            })
+            }
+        )
         codec.isVersioned = true
         codec.compressionOffset = compressionOffset.map { $0 + MemoryLayout<UInt64>.size }
         return codec
@@ -127,20 +134,29 @@ extension CodingStack {
     /// Returns an upper bound for how deeply arrays and objects are nested in a JSON text.
     static func depth(ofJSON json: ByteBuffer) -> Int {
         json.withUnsafeReadableBytes { bytes in
-            var depth = 0, deepest = 0, isInString = false, isEscaped = false
+            var depth = 0
+            var deepest = 0
+            var isInString = false
+            var isEscaped = false
             for byte in bytes {
                 // A zero byte indicates UTF-16 or UTF-32. `JSONDecoder` accepts both, but this scan cannot parse them, so assume the worst.
-                if byte == 0 { return .max }
+                if byte == 0 {
+                    return .max
+                }
                 if isInString {
                     isInString = isEscaped || byte != UInt8(ascii: "\"")
                     isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
                     continue
                 }
                 switch byte {
-                case UInt8(ascii: "\""): isInString = true
-                case UInt8(ascii: "["), UInt8(ascii: "{"): depth += 1
-                case UInt8(ascii: "]"), UInt8(ascii: "}"): depth -= 1
-                default: break
+                case UInt8(ascii: "\""):
+                    isInString = true
+                case UInt8(ascii: "["), UInt8(ascii: "{"):
+                    depth += 1
+                case UInt8(ascii: "]"), UInt8(ascii: "}"):
+                    depth -= 1
+                default:
+                    break
                 }
                 deepest = max(deepest, depth)
             }

@@ -6,11 +6,23 @@ enum ValueType {
         type is AnyObject.Type || (type as? any Container.Type)?.elements.contains(where: hasObjects) ?? false
     }
 
-    fileprivate protocol Container { static var elements: [Any.Type] { get } }
+    fileprivate protocol Container {
+        static var elements: [Any.Type] { get }
+    }
 }
 
-extension Optional: ValueType.Container { fileprivate static var elements: [Any.Type] { [Wrapped.self] } }
-extension Array: ValueType.Container { fileprivate static var elements: [Any.Type] { [Element.self] } }
-extension ContiguousArray: ValueType.Container { fileprivate static var elements: [Any.Type] { [Element.self] } }
-extension Set: ValueType.Container { fileprivate static var elements: [Any.Type] { [Element.self] } }
-extension Dictionary: ValueType.Container { fileprivate static var elements: [Any.Type] { [Key.self, Value.self] } }
+extension Optional: ValueType.Container {
+    fileprivate static var elements: [Any.Type] { [Wrapped.self] }
+}
+extension Array: ValueType.Container {
+    fileprivate static var elements: [Any.Type] { [Element.self] }
+}
+extension ContiguousArray: ValueType.Container {
+    fileprivate static var elements: [Any.Type] { [Element.self] }
+}
+extension Set: ValueType.Container {
+    fileprivate static var elements: [Any.Type] { [Element.self] }
+}
+extension Dictionary: ValueType.Container {
+    fileprivate static var elements: [Any.Type] { [Key.self, Value.self] }
+}

@@ -49,7 +49,9 @@ public struct Everywhere<Value: Sendable>: Sendable {
     ///   an instance uses a different type or codec, and so has to load its own value. Throws `.invalidConfiguration` if a parameter is
     ///   invalid or this process is an observer, which cannot distribute a value. Also `.valueTooLarge`, `.encodingFailed`, `.overloaded`,
     ///   `.notRunning` and `.shuttingDown`. After a `CancellationError`, the load continues.
-    public func reload() async throws { try await PeerCacheError.converting(storage.reload) }
+    public func reload() async throws {
+        try await PeerCacheError.converting(storage.reload)
+    }
 }
 
 extension CachePeer {
@@ -69,22 +71,34 @@ extension CachePeer {
     ///   - codec: The codec that encodes the value for transfer. The result must not exceed `limits.valueBytesMax` bytes.
     ///   - loader: Loads the value. It can run on any instance that has registered the name, and does not see a caller's task-local values.
     public func everywhere<Value: Codable & Sendable>(
-        _ name: String, initially: Value, refreshEvery: Duration, codec: ValueCodec<Value> = .json,
+        _ name: String,
+        initially: Value,
+        refreshEvery: Duration,
+        codec: ValueCodec<Value> = .json,
         loader: @escaping @Sendable () async throws -> Value
     ) -> Everywhere<Value> {
-        let valueBytesMax = valueBytesMax, limit = valueLimitDescription
+        let valueBytesMax = valueBytesMax
+        let limit = valueLimitDescription
         let logger = cluster.logger
         let failureLog = DecodeFailureLog()
         let settings = EverywhereValues.Settings(type: ObjectIdentifier(Value.self), refreshEvery: refreshEvery, codecName: codec.name)
         // Use the unqualified type name, because the qualified name of a private type contains an address that differs between processes.
         let value = everywhereValues.value(named: name, with: settings) { failure in
             EverywhereValue(
-                name: name, typeFingerprint: "\(Value.self)\u{0}\(codec.name)", refreshEvery: refreshEvery,
+                name: name,
+                typeFingerprint: "\(Value.self)\u{0}\(codec.name)",
+                refreshEvery: refreshEvery,
                 initially: NearBox(initially),
-                cluster: cluster, near: engine.coherence.near, loaders: engine.loaders, failure: failure,
+                cluster: cluster,
+                near: engine.coherence.near,
+                loaders: engine.loaders,
+                failure: failure,
                 load: {
-                    let value = try await loader(), bytes: ByteBuffer
-                    do { bytes = try codec.encode(value).compacted() } catch {
+                    let value = try await loader()
+                    let bytes: ByteBuffer
+                    do {
+                        bytes = try codec.encode(value).compacted()
+                    } catch {
                         throw PeerCacheError(.encodingFailed, "The everywhere value \"\(name)\" cannot be encoded.", underlying: error)
                     }
                     guard bytes.readableBytes <= valueBytesMax else {
@@ -98,7 +112,8 @@ extension CachePeer {
                         return EverywhereValue.Content(bytes: bytes, object: NearBox(value), schema: 0)
                     }
                 },
-                decode: { bytes in try EverywhereValue.Content(decoding: bytes, with: codec) })
+                decode: { bytes in try EverywhereValue.Content(decoding: bytes, with: codec) }
+            )
         }
         if let failure = value.failure {
             engine.caches.recordError(failure)

@@ -12,7 +12,11 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     private let pointer: ObjectPointer
     private let value: Unmanaged<EverywhereValue>
 
-    init(_ value: EverywhereValue) { (readers, pointer, self.value) = (value.near.readers, value.currentObject, .passUnretained(value)) }
+    init(_ value: EverywhereValue) {
+        readers = value.near.readers
+        pointer = value.currentObject
+        self.value = .passUnretained(value)
+    }
 
     /// A pinned object. The object stays alive until this hit is passed to ``leave(_:)``.
     @usableFromInline
@@ -37,6 +41,10 @@ struct EverywhereReader: @unchecked Sendable {  // See above for why this is saf
     @usableFromInline
     @inline(never)
     func leave(_ hit: Hit) {
-        if let record = hit.epochRecord { readers.leave(record) } else { Unmanaged<AnyObject>.fromOpaque(hit.object).release() }
+        if let record = hit.epochRecord {
+            readers.leave(record)
+        } else {
+            Unmanaged<AnyObject>.fromOpaque(hit.object).release()
+        }
     }
 }

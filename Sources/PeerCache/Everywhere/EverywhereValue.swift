@@ -11,6 +11,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         /// The ``ValueSchema`` fingerprint of the value that this instance decodes from `bytes`.
         let schema: UInt64
     }
+
     private struct State: Sendable {
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
@@ -28,7 +29,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
-            if number >= failure?.number ?? 0 { failure = (number, error) }
+            if number >= failure?.number ?? 0 {
+                failure = (number, error)
+            }
         }
     }
 
@@ -44,7 +47,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     let failure: PeerCacheError?
     private let state: Lock<State>
     private let changes = ChangeSignal()
-    private let hasWarnedOfType = Atomic(false), hasWarnedOfOverload = Atomic(false), hasLoggedSchema = Atomic(false)
+    private let hasWarnedOfType = Atomic(false)
+    private let hasWarnedOfOverload = Atomic(false)
+    private let hasLoggedSchema = Atomic(false)
     private let decodeFailureLog = DecodeFailureLog()
     private let decodeFailures = Atomic<UInt64>(0)
     private let load: @Sendable () async throws -> Content
@@ -55,12 +60,23 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private static let ackTimeoutNanoseconds: Int64 = 15_000_000_000
 
     init(
-        name: String, typeFingerprint: String, refreshEvery: Duration, initially: any AnyObject & Sendable, cluster: Cluster,
+        name: String,
+        typeFingerprint: String,
+        refreshEvery: Duration,
+        initially: any AnyObject & Sendable,
+        cluster: Cluster,
         near: NearStore,
-        loaders: TaskOwner, failure: PeerCacheError?,
-        load: @escaping @Sendable () async throws -> Content, decode: @escaping @Sendable (ByteBuffer) throws -> Content
+        loaders: TaskOwner,
+        failure: PeerCacheError?,
+        load: @escaping @Sendable () async throws -> Content,
+        decode: @escaping @Sendable (ByteBuffer) throws -> Content
     ) {
-        (self.name, self.cluster, self.near, self.loaders, self.load, self.decode) = (name, cluster, near, loaders, load, decode)
+        self.name = name
+        self.cluster = cluster
+        self.near = near
+        self.loaders = loaders
+        self.load = load
+        self.decode = decode
         self.typeFingerprint = UInt32(truncatingIfNeeded: publicHash(typeFingerprint))
         self.failure = failure ?? Self.validationError(name, refreshEvery)
 
@@ -78,7 +94,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private static func validationError(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
         guard 1...WireLimits.cacheNameBytesMax ~= name.utf8.count else {
             return PeerCacheError(
-                .invalidConfiguration, "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)")
+                .invalidConfiguration,
+                "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)"
+            )
         }
         guard refreshEvery >= .milliseconds(100), refreshEvery <= .seconds(365 * 86_400) else {
             return PeerCacheError(.invalidConfiguration, "value \"\(name)\": refreshEvery is \(refreshEvery); use 100 ms...365 days")
@@ -112,7 +130,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     }
 
     /// Wakes the waiting callers after the peer's tasks have stopped.
-    func wakeWaiters() { changes.notify() }
+    func wakeWaiters() {
+        changes.notify()
+    }
 
     // MARK: Steps
 
@@ -134,14 +154,20 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             return effects
         }
         changes.notify()
-        for task in obsoleteTasks { loaders.cancel(task) }
+        for task in obsoleteTasks {
+            loaders.cancel(task)
+        }
         for effect in effects {
             switch effect {
             case .compare(let other):
                 let task = cluster.tasks.start { self.handleResponse(from: other, await self.compare(with: other)) }
-                if task == nil { state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) } }
-            case .load(let number): load(number)
-            case .timeOut: fallBackAndWarn()
+                if task == nil {
+                    state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) }
+                }
+            case .load(let number):
+                load(number)
+            case .timeOut:
+                fallBackAndWarn()
             }
         }
     }
@@ -154,7 +180,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 state.fallbackAt = nil
                 return nil
             }
-            let now = ClusterClock.monotonicNanoseconds, fallbackAt = state.fallbackAt ?? now + Self.fallbackNanoseconds
+            let now = ClusterClock.monotonicNanoseconds
+            let fallbackAt = state.fallbackAt ?? now + Self.fallbackNanoseconds
             state.fallbackAt = fallbackAt
             guard now >= fallbackAt, state.machine.fallBackToIncomplete() else { return nil }
             return publish(latest.object)
@@ -183,13 +210,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 // The stamp must also exceed the current value's stamp, or the result would be rejected.
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.makeStamp(above: localStamp)
-                do { self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp) } catch {
+                do {
+                    self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp)
+                } catch {
                     self.handleLoadError(number, error)
                 }
             }
             return state.tasks[number] != nil
         }
-        if !isStarted { handleLoadError(number, PeerCacheError(.overloaded, "Too many loaders are running. See `limits.loadsMax`.")) }
+        if !isStarted {
+            handleLoadError(number, PeerCacheError(.overloaded, "Too many loaders are running. See `limits.loadsMax`."))
+        }
     }
 
     private func handleLoadResult(_ number: UInt64, _ content: Content, _ stamp: Stamp) {
@@ -198,7 +229,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (hadFailed, old): (Bool, UnsafeRawPointer?) = state.withLock { state in
             state.tasks[number] = nil
             let outcome = state.machine.loaded(number, under: stamp, now: cluster.clock.now())
-            guard outcome != .obsolete else { return (false, nil) }
+            guard outcome != .obsolete else {
+                return (false, nil)
+            }
             defer { state.hasFailed = false }
             return (state.hasFailed, outcome == .local ? publish(content.object) : adopt(content, stamp, schema: content.schema, &state))
         }
@@ -216,7 +249,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             state.noteFailure(number, error)
             return true
         }
-        if isCurrentFailure { fallBackAndWarn() }
+        if isCurrentFailure {
+            fallBackAndWarn()
+        }
         step()
     }
 
@@ -231,7 +266,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         guard let error else { return }
         cluster.logger.warning(
             "Failed to load an everywhere value; keeping the current value and retrying",
-            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"])
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(error)"]
+        )
     }
 
     /// Stores a value in `latest` if the state machine accepts it.
@@ -239,17 +275,24 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// - Returns: The object that readers saw before, if it was replaced. Pass it to ``retire(_:)`` after releasing the lock.
     private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
-        (state.latest, state.loadedSchema) = (content, schema)
+        state.latest = content
+        state.loadedSchema = schema
         return state.machine.visibleStamp == stamp ? publish(content.object) : nil
     }
 
     /// Replaces the object that readers see. Call this with the lock held. After unlocking, pass the result to ``retire(_:)``.
     private func publish(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
         currentObject.pointee.exchange(
-            UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()), ordering: .acquiringAndReleasing)
+            UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()),
+            ordering: .acquiringAndReleasing
+        )
     }
 
-    private func retire(_ old: UnsafeRawPointer?) { if let old { near.retire(object: .fromOpaque(old)) } }
+    private func retire(_ old: UnsafeRawPointer?) {
+        if let old {
+            near.retire(object: .fromOpaque(old))
+        }
+    }
 
     // MARK: Comparing
 
@@ -258,7 +301,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (localStamp, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
         let message = Message(.compareEverywhere(localStamp, placement: digest), cache: Array(name.utf8), fingerprint: typeFingerprint)
         switch await cluster.call(other, message, timeout: Self.requestTimeout) {
-        case .everywhere(_, localStamp, _): return .has(localStamp)
+        case .everywhere(_, localStamp, _):
+            return .has(localStamp)
         case .everywhere(let bytes, let stamp, let schema):
             guard cluster.clock.accepts(stamp) else { return .none }
             let content: Content
@@ -273,19 +317,26 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
                 cluster.logger.notice(
                     "Received an everywhere value whose type may have other properties; loading it locally",
-                    metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
+                    metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
+                )
             }
             return .noNewerValue
-        case .notOwner: return .membersDiffer
-        case .rejected(.abstained): return .unknownMember
-        case .noLoader, .rejected(.unsupported): return .notRegistered
-        case .rejected(.incompatible): return reportIncompatible(with: other)
+        case .notOwner:
+            return .membersDiffer
+        case .rejected(.abstained):
+            return .unknownMember
+        case .noLoader, .rejected(.unsupported):
+            return .notRegistered
+        case .rejected(.incompatible):
+            return reportIncompatible(with: other)
         case .unanswered(.overloaded) where !hasWarnedOfOverload.exchange(true, ordering: .relaxed):
             cluster.logger.warning(
                 "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
+            )
             return .none
-        default: return .none
+        default:
+            return .none
         }
     }
 
@@ -301,19 +352,30 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
             cluster.logger.warning(
                 "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"])
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
+            )
         }
         return .incompatible
     }
 
     /// Handles a stamp from another instance, and fetches that instance's value if it is newer. Runs on the connection's event loop.
     func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
-        guard type == self.typeFingerprint, failure == nil else { return reply.reject(.incompatible) }
-        guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
-        if replyToComparison(stamp, digest, reply) { return }
+        guard type == self.typeFingerprint, failure == nil else {
+            return reply.reject(.incompatible)
+        }
+        guard cluster.clock.accepts(stamp) else {
+            return reply.reject(.clockSkew)
+        }
+        if replyToComparison(stamp, digest, reply) {
+            return
+        }
         callers.start(reply) {
-            if await self.compare(with: reply.connection.peer) == .incompatible { return reply.reject(.incompatible) }
-            if !self.replyToComparison(stamp, digest, reply) { reply.reject(.timedOut) }
+            if await self.compare(with: reply.connection.peer) == .incompatible {
+                return reply.reject(.incompatible)
+            }
+            if !self.replyToComparison(stamp, digest, reply) {
+                reply.reject(.timedOut)
+            }
             // If the fetched value requires a local load, start that load now.
             self.step()
         }
@@ -332,11 +394,14 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             return (result, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, localStamp)
         }
         switch result {
-        case .newer: reply.send(.everywhere(bytes, localStamp, schema: schema))
-        case .behind: return false
+        case .newer:
+            reply.send(.everywhere(bytes, localStamp, schema: schema))
+        case .behind:
+            return false
         case .same(let agrees):
             reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
-        case .unknownMember: reply.reject(.abstained)
+        case .unknownMember:
+            reply.reject(.abstained)
         }
         return true
     }
@@ -344,12 +409,18 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     // MARK: Waiting for the first value
 
     func waitUntilLoaded(timeout: Duration) async throws {
-        if let failure { throw failure }
-        if stamp > .zero { return }
+        if let failure {
+            throw failure
+        }
+        if stamp > .zero {
+            return
+        }
         func deadline(after duration: Duration) -> Int64 {
             ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
         }
-        func isFinished() -> Bool { stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped }
+        func isFinished() -> Bool {
+            stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped
+        }
         let loadDeadline = deadline(after: timeout)
         // Give the peer time to find its cluster first. It can then fetch the value instead of querying the data source.
         if await !changes.wait(until: min(loadDeadline, deadline(after: cluster.requestTimeout)), for: isFinished) {
@@ -361,18 +432,26 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             defer { state.withLock { $0.urgentWaiters -= 1 } }
             await changes.wait(until: loadDeadline, for: isFinished)
         }
-        if stamp > .zero { return }
+        if stamp > .zero {
+            return
+        }
         try Task.checkCancellation()
-        if isFinished() { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
+        if isFinished() {
+            throw PeerCacheError(.shuttingDown, "The peer has stopped.")
+        }
         throw PeerCacheError(
-            .loadTimedOut, "The everywhere value \"\(name)\" was not loaded within \(timeout). Check its loader and the peer's discovery.",
-            underlying: state.withLock { $0.failure?.error })
+            .loadTimedOut,
+            "The everywhere value \"\(name)\" was not loaded within \(timeout). Check its loader and the peer's discovery.",
+            underlying: state.withLock { $0.failure?.error }
+        )
     }
 
     // MARK: Reloading
 
     func reload() async throws {
-        if let failure { throw failure }
+        if let failure {
+            throw failure
+        }
         guard !cluster.isObserver else {
             throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
         }
@@ -380,11 +459,14 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be
         // ahead. In that case, load once more. The second result gets a higher stamp than that instance's value.
         var confirmationTime = Self.ackTimeoutNanoseconds
-        if try await loadClusterWide(within: &confirmationTime) { _ = try await loadClusterWide(within: &confirmationTime) }
+        if try await loadClusterWide(within: &confirmationTime) {
+            _ = try await loadClusterWide(within: &confirmationTime)
+        }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
             throw PeerCacheError(
                 .indeterminate,
-                "Some peers registered \"\(name)\" with a different type or codec. They will reload it at their next refresh.")
+                "Some peers registered \"\(name)\" with a different type or codec. They will reload it at their next refresh."
+            )
         }
     }
 
@@ -395,14 +477,20 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
         step()
-        func isStopped() -> Bool { cluster.tasks.isStopped }
+        func isStopped() -> Bool {
+            cluster.tasks.isStopped
+        }
         await changes.wait { isStopped() || state.withLock { $0.machine.hasSucceeded(number) } != nil }
         try Task.checkCancellation()
         let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
-        guard let succeeded, !isStopped() else { throw PeerCacheError(.shuttingDown, "The peer has stopped.") }
+        guard let succeeded, !isStopped() else {
+            throw PeerCacheError(.shuttingDown, "The peer has stopped.")
+        }
         guard succeeded else {
             // Report the error of this load. If a later load has also failed, report that load's error instead.
-            if let failure, failure.number >= number { throw failure.error }
+            if let failure, failure.number >= number {
+                throw failure.error
+            }
             throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")
         }
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
@@ -414,7 +502,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         try Task.checkCancellation()
         guard isEverywhere, !isStopped() else {
             throw PeerCacheError(
-                .indeterminate, "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable.")
+                .indeterminate,
+                "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable."
+            )
         }
         return state.withLock { $0.machine.isSuperseded }
     }

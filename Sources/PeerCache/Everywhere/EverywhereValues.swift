@@ -20,7 +20,9 @@ final class EverywhereValues: Plugin {
     private let state = Lock(State())
     private let callers: RemoteCallers
 
-    init(callers: RemoteCallers) { self.callers = callers }
+    init(callers: RemoteCallers) {
+        self.callers = callers
+    }
 
     var all: [EverywhereValue] { state.withLock { $0.all } }
 
@@ -28,13 +30,17 @@ final class EverywhereValues: Plugin {
     func value(named name: String, with settings: Settings, make: (PeerCacheError?) -> EverywhereValue) -> EverywhereValue {
         state.withLock { state in
             if let known = state.byName[name] {
-                if known.settings.type == settings.type { return known.value }
+                if known.settings.type == settings.type {
+                    return known.value
+                }
                 return make(
-                    PeerCacheError(.incompatibleCache, "The value \"\(name)\" is already registered with another type. Use another name."))
+                    PeerCacheError(.incompatibleCache, "The value \"\(name)\" is already registered with another type. Use another name.")
+                )
             }
             guard state.all.count < EverywhereValues.countMax else {
                 return make(
-                    PeerCacheError(.invalidConfiguration, "The limit of \(EverywhereValues.countMax) everywhere values has been reached."))
+                    PeerCacheError(.invalidConfiguration, "The limit of \(EverywhereValues.countMax) everywhere values has been reached.")
+                )
             }
             let value = make(nil)
             guard value.failure == nil else { return value }
@@ -53,15 +59,26 @@ final class EverywhereValues: Plugin {
         guard isDue else { return }
         logger.warning(
             "Everywhere value is already registered with other settings, which stay in effect; give each value its own name",
-            metadata: [LogKey.cache.rawValue: "\(name)"])
+            metadata: [LogKey.cache.rawValue: "\(name)"]
+        )
     }
 
     func handle(_ event: PluginEvent) {
         switch event {
-        case .tick: for value in all { value.step() }
-        case .clockMovedBack: for value in all { value.reset() }
-        case .stopped: for value in all { value.wakeWaiters() }
-        default: break
+        case .tick:
+            for value in all {
+                value.step()
+            }
+        case .clockMovedBack:
+            for value in all {
+                value.reset()
+            }
+        case .stopped:
+            for value in all {
+                value.wakeWaiters()
+            }
+        default:
+            break
         }
     }
 

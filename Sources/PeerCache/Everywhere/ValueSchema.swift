@@ -27,7 +27,9 @@ struct ValueSchema {
     /// Records a value's properties. Returns true if other values of the same type cannot reveal any further properties.
     private mutating func visit(_ value: Any, depth: Int) -> Bool {
         let type = ObjectIdentifier(Swift.type(of: value))
-        if exhaustedTypes.contains(type) { return true }
+        if exhaustedTypes.contains(type) {
+            return true
+        }
         guard depth < Self.depthMax else { return false }
         let mirror = Mirror(reflecting: value)
         let isExhausted: Bool
@@ -36,16 +38,23 @@ struct ValueSchema {
             isExhausted = mirror.children.contains { visit($0.value, depth: depth + 1) }
         case .enum:
             // Other cases of the enum may have other associated values. Only an enum with raw values is known to have none.
-            for child in mirror.children { _ = visit(child.value, depth: depth + 1) }
+            for child in mirror.children {
+                _ = visit(child.value, depth: depth + 1)
+            }
             isExhausted = value is any RawRepresentable
         case .class:
             let object = value as AnyObject
             guard objects.updateValue(object, forKey: ObjectIdentifier(object)) == nil else { return false }
-            for level in sequence(first: mirror, next: \.superclassMirror) { _ = visitProperties(of: level, depth: depth) }
+            for level in sequence(first: mirror, next: \.superclassMirror) {
+                _ = visitProperties(of: level, depth: depth)
+            }
             isExhausted = false  // Keep visiting objects of this type, because they may belong to a subclass.
-        default: isExhausted = visitProperties(of: mirror, depth: depth)
+        default:
+            isExhausted = visitProperties(of: mirror, depth: depth)
         }
-        if isExhausted { exhaustedTypes.insert(type) }
+        if isExhausted {
+            exhaustedTypes.insert(type)
+        }
         return isExhausted
     }
 
@@ -53,10 +62,14 @@ struct ValueSchema {
         if recordedTypes.insert(ObjectIdentifier(mirror.subjectType)).inserted {
             // Skip Foundation's types, because their internal properties are not encoded and differ between toolchains.
             let module = String(reflecting: mirror.subjectType).prefix { $0 != "." }
-            if module == "Foundation" || module == "FoundationEssentials" { return true }
+            if module == "Foundation" || module == "FoundationEssentials" {
+                return true
+            }
             let labels = mirror.children.compactMap(\.label)
             let isDictionaryElement = mirror.displayStyle == .tuple && labels == ["key", "value"]
-            if !isDictionaryElement { properties.formUnion(labels.map { publicHash("\(mirror.subjectType).\($0)") }) }
+            if !isDictionaryElement {
+                properties.formUnion(labels.map { publicHash("\(mirror.subjectType).\($0)") })
+            }
         }
         return mirror.children.reduce(true) { visit($1.value, depth: depth + 1) && $0 }
     }

@@ -16,6 +16,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         /// The bytes of the keys. Empty until the loader is called.
         var loadingKeys: Set<[UInt8]> = []
     }
+
     /// The context in which a load was requested, for example inside another loader. Only loads with the same origin share a batch.
     private struct Origin: Hashable, Sendable {
         var depth: Int
@@ -26,8 +27,12 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         static func == (first: Origin, second: Origin) -> Bool {
             first.depth == second.depth && first.privateLoads === second.privateLoads && first.renewal == second.renewal
         }
-        func hash(into hasher: inout Hasher) { hasher.combine(depth) }
+
+        func hash(into hasher: inout Hasher) {
+            hasher.combine(depth)
+        }
     }
+
     private struct State {
         var batches: [UInt64: Batch] = [:]
         /// The batch that still accepts keys, for each origin. A loader's own reads must not join a batch of new requests. Otherwise the
@@ -52,10 +57,14 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     private static var pausesMax: Int { 10 }
 
     init(countMax: Int, _ tasks: TaskOwner, _ loader: @escaping Loader) {
-        (self.countMax, self.tasks, self.loader) = (max(1, countMax), tasks, loader)
+        self.countMax = max(1, countMax)
+        self.tasks = tasks
+        self.loader = loader
     }
 
-    func isLoading(_ key: [UInt8]) -> Bool { state.withLock { $0.batches.values.contains { $0.loadingKeys.contains(key) } } }
+    func isLoading(_ key: [UInt8]) -> Bool {
+        state.withLock { $0.batches.values.contains { $0.loadingKeys.contains(key) } }
+    }
 
     var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loadingKeys.count).max() ?? 0 } }
 
@@ -67,7 +76,9 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (waiter: Waiter) in
                 addWaiter(key, id, waiter, origin: origin)
-                if Task.isCancelled { cancelWaiter(id, origin: origin) }
+                if Task.isCancelled {
+                    cancelWaiter(id, origin: origin)
+                }
             }
         } onCancel: {
             cancelWaiter(id, origin: origin)
@@ -81,29 +92,43 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             if let batch = state.openBatches[origin], state.batches[batch] != nil {
                 state.batches[batch]?.keys.append(key)
                 state.batches[batch]?.waiters[id] = (key, waiter, context)
-                if let count = state.batches[batch]?.keys.count, count >= keysMax { state.openBatches[origin] = nil }
+                if let count = state.batches[batch]?.keys.count, count >= keysMax {
+                    state.openBatches[origin] = nil
+                }
                 return true
             }
             let batch = state.makeID()
             // The task cannot finish before its batch is registered, because its first step takes this lock.
             guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
             state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter, context)], task: task)
-            if countMax > 1 { state.openBatches[origin] = batch }
+            if countMax > 1 {
+                state.openBatches[origin] = batch
+            }
             return true
         }
-        if !isStarted { waiter.resume(returning: nil) }
+        if !isStarted {
+            waiter.resume(returning: nil)
+        }
     }
 
     /// Removes a cancelled waiter, and cancels its batch if no other waiter remains.
     private func cancelWaiter(_ id: UInt64, origin: Origin) {
         let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
-            guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else { return (nil, nil) }
+            guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else {
+                return (nil, nil)
+            }
             let waiter = state.batches[batch]?.waiters.removeValue(forKey: id)?.waiter
-            guard state.batches[batch]?.waiters.isEmpty == true else { return (waiter, nil) }
-            if state.openBatches[origin] == batch { state.openBatches[origin] = nil }
+            guard state.batches[batch]?.waiters.isEmpty == true else {
+                return (waiter, nil)
+            }
+            if state.openBatches[origin] == batch {
+                state.openBatches[origin] = nil
+            }
             return (waiter, state.batches.removeValue(forKey: batch)?.task)
         }
-        if let task { tasks.cancel(task) }
+        if let task {
+            tasks.cancel(task)
+        }
         waiter?.resume(throwing: CancellationError())
     }
 
@@ -122,15 +147,21 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             try? await ClusterClock.sleep(for: Self.pause)
         }
         let keys = state.withLock { state in
-            if state.openBatches[origin] == batch { state.openBatches[origin] = nil }
+            if state.openBatches[origin] == batch {
+                state.openBatches[origin] = nil
+            }
             return state.batches[batch]?.keys ?? []
         }
-        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = [], equalKeyCounts: [Key: Int] = [:], seen: Set<[UInt8]> = []
+        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = []
+        var equalKeyCounts: [Key: Int] = [:]
+        var seen: Set<[UInt8]> = []
         // Skip duplicates. A key can be requested twice if it was removed while the batch was collecting keys.
         for key in keys where seen.insert(key.keyBytes).inserted {
             let call = equalKeyCounts[key, default: 0]
             equalKeyCounts[key] = call + 1
-            if call == calls.count { calls.append(([], [])) }
+            if call == calls.count {
+                calls.append(([], []))
+            }
             calls[call].keys.append(key)
             calls[call].bytes.insert(key.keyBytes)
         }
@@ -140,22 +171,36 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
             // It is unknown which read was made for which key, so every key depends on all inputs of the call.
             let inputs = callers.compactMap(\.inputs).first?.makeSibling()
             let context = LoadContext(
-                depth: origin.depth, batcher: ObjectIdentifier(self), privateLoads: origin.privateLoads ?? PrivateLoads(), inputs: inputs,
-                cache: callers.compactMap(\.cache).first)
+                depth: origin.depth,
+                batcher: ObjectIdentifier(self),
+                privateLoads: origin.privateLoads ?? PrivateLoads(),
+                inputs: inputs,
+                cache: callers.compactMap(\.cache).first
+            )
             let result: Result<[Key: Loaded<Value>], any Error>
-            do { result = .success(try await context.run { try await loader(call.keys) }) } catch { result = .failure(error) }
+            do {
+                result = .success(try await context.run { try await loader(call.keys) })
+            } catch {
+                result = .failure(error)
+            }
             let waiters = state.withLock { state in
                 let waiters = state.batches[batch]?.waiters.filter { call.bytes.contains($0.value.key.keyBytes) } ?? [:]
-                for id in waiters.keys { state.batches[batch]?.waiters[id] = nil }
+                for id in waiters.keys {
+                    state.batches[batch]?.waiters[id] = nil
+                }
                 return waiters
             }
             for (_, waiting) in waiters.sorted(by: { $0.key < $1.key }) {
-                if let inputs { waiting.context?.inputs?.merge(inputs) }
+                if let inputs {
+                    waiting.context?.inputs?.merge(inputs)
+                }
                 waiting.waiter.resume(with: result.map { $0[waiting.key] ?? Loaded(nil) })
             }
         }
         // A waiter is left over only if its key type produces different bytes on each call. Report such keys as absent.
         let remaining = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
-        for waiting in remaining.values { waiting.waiter.resume(returning: Loaded(nil)) }
+        for waiting in remaining.values {
+            waiting.waiter.resume(returning: Loaded(nil))
+        }
     }
 }

@@ -21,9 +21,12 @@ public struct LoaderContext: Sendable {
 
     /// Runs `operation` as part of the loader. Its reads bypass the near cache and are recorded, until the loader returns.
     public func run<Result>(
-        isolation: isolated (any Actor)? = #isolation, _ operation: () async throws -> Result
+        isolation: isolated (any Actor)? = #isolation,
+        _ operation: () async throws -> Result
     ) async rethrows -> Result {
-        guard let context else { return try await operation() }
+        guard let context else {
+            return try await operation()
+        }
         return try await context.enter(operation)
     }
 }

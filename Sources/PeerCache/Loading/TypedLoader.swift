@@ -3,7 +3,10 @@ internal import PeerCacheEngine
 extension ErasedLoader {
     /// Wraps a typed loader. If `receivesOldValue` is true, `load` also receives the cached value.
     init<Key: CacheKey, Value: Sendable>(
-        _ tagNames: TagNames, _ codec: ValueCodec<Value>, receivesOldValue: Bool, returnsLoaded: Bool,
+        _ tagNames: TagNames,
+        _ codec: ValueCodec<Value>,
+        receivesOldValue: Bool,
+        returnsLoaded: Bool,
         _ load: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>?
     ) {
         self.init(receivesOldValue: receivesOldValue, returnsLoaded: returnsLoaded) { bytes, old in
@@ -32,7 +35,8 @@ struct PreviousValue<Value: Sendable> {
 
     init?(_ found: FoundValue, _ codec: ValueCodec<Value>) {
         guard let value = try? codec.decode(found.bytes) else { return nil }
-        (self.value, self.found) = (value, found)
+        self.value = value
+        self.found = found
     }
 
     /// Returns the old value's tags if `bytes` encodes the same value, and no tags otherwise. Decoding can reorder a set's elements, so the
@@ -44,19 +48,32 @@ struct PreviousValue<Value: Sendable> {
 
 extension ErasedLoader.Result {
     init<Value: Sendable>(
-        _ loaded: Loaded<Value>, _ codec: ValueCodec<Value>, _ tagNames: TagNames, replacing old: PreviousValue<Value>? = nil
+        _ loaded: Loaded<Value>,
+        _ codec: ValueCodec<Value>,
+        _ tagNames: TagNames,
+        replacing old: PreviousValue<Value>? = nil
     ) throws {
         let value = try loaded.value.map { (bytes: try codec.encodeLoaded($0, cache: tagNames.cache), object: NearBox($0)) }
-        let tags = if let tags = loaded.tags { tagNames.tags(tags) } else { value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty }
+        let tags =
+            if let tags = loaded.tags {
+                tagNames.tags(tags)
+            } else {
+                value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty
+            }
         self.init(value: value, ttl: loaded.ttl, isStored: loaded.isStored, tags: tags)
     }
 }
 
 extension ValueCodec {
     func encodeLoaded(_ value: Value, cache name: String) throws -> ByteBuffer {
-        do { return try encode(value) } catch {
+        do {
+            return try encode(value)
+        } catch {
             throw PeerCacheError(
-                .encodingFailed, "Cache \"\(name)\": the codec \"\(self.name)\" failed to encode the loaded value.", underlying: error)
+                .encodingFailed,
+                "Cache \"\(name)\": the codec \"\(self.name)\" failed to encode the loaded value.",
+                underlying: error
+            )
         }
     }
 }

@@ -6,7 +6,11 @@ extension ByteCache {
     package var isStrict: Bool { cache.options.quorumSizes != nil }
 
     /// Throws if the cache is strict, with the same error as ``change(_:_:)``.
-    package func rejectIfStrict() throws { if isStrict { throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache) } }
+    package func rejectIfStrict() throws {
+        if isStrict {
+            throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache)
+        }
+    }
 
     /// Locks keys and reads them without running loaders. Call it within ``LockedKeys/retrying(_:)``, and release the result.
     /// - Parameters:
@@ -18,27 +22,37 @@ extension ByteCache {
         let untyped = cache
         do {
             try rejectIfVersioned(of: untyped)
-            for key in keys { try await untyped.prepare(key) }
+            for key in keys {
+                try await untyped.prepare(key)
+            }
             let keys = keys.map(untyped.key)
             for key in keys where untyped.pendingRemovals.covers(key, of: untyped) {
                 _ = try await Deadline.limit(to: deadline) { try await untyped.remove(key) }
             }
             return try await LockedKeys(keys, of: untyped, mode, valueBytesMax: valueBytesMax, deadline: deadline)
-        } catch let error as any CodedError { throw PeerCacheError.reporting(error, in: untyped) }
+        } catch let error as any CodedError {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
     }
 
     /// In a strict cache, waits until no transaction is writing the keys. In other caches, the owner makes the read wait instead.
     package func waitToRead(_ keys: [[UInt8]]) async throws {
         let untyped = cache
         guard let voters = VoterLocks(untyped) else { return }
-        do { try await untyped.prepare() } catch { throw PeerCacheError.reporting(error, in: untyped) }
+        do {
+            try await untyped.prepare()
+        } catch {
+            throw PeerCacheError.reporting(error, in: untyped)
+        }
         await voters.waitToRead(keys.map(untyped.key))
     }
 
     /// In a strict cache, locks the keys while `write` runs, so that the write cannot happen in the middle of a transaction. In other
     /// caches, the key's owner makes the write wait instead.
     package func excludingTransactions<Result>(on keys: [[UInt8]], _ write: () async throws -> Result) async throws -> Result {
-        guard cache.votes != nil else { return try await write() }
+        guard cache.votes != nil else {
+            return try await write()
+        }
         func attempt() async throws -> LockedKeys? {
             let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
             return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
@@ -47,7 +61,9 @@ extension ByteCache {
         // our own lock a late deadline. If this peer then stalled, that lock would block other callers for a long time.
         var locked: LockedKeys?
         for attemptsLeft in (0..<3).reversed() where locked == nil {
-            do { locked = try await attempt() } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
+            do {
+                locked = try await attempt()
+            } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
         }
         defer { locked?.release() }
         return try await write()
@@ -98,8 +114,10 @@ extension ByteCache {
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
-                        case .rejected(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed): return false
-                        default: return true
+                        case .rejected(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
+                            return false
+                        default:
+                            return true
                         }
                     }
                 }

@@ -15,7 +15,8 @@ struct KeyBatch: Sendable {
     }
 
     static func all(of keys: [HashedKey]) -> [KeyBatch] {
-        var batches: [KeyBatch] = [], rest = keys[...]
+        var batches: [KeyBatch] = []
+        var rest = keys[...]
         while !rest.isEmpty {
             let batch = KeyBatch(prefixOf: rest)
             batches.append(batch)

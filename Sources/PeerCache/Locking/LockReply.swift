@@ -7,14 +7,21 @@ struct LockReply {
     /// Larger values are omitted from the reply, and the caller fetches them separately.
     static let inlineBytesMax = 64 << 10
 
-    private enum Presence: UInt8 { case absent, inline, omitted }
+    private enum Presence: UInt8 {
+        case absent
+        case inline
+        case omitted
+    }
 
     var valueBytesMax: Int
     var values: [VersionedValue]
     /// The indices of the entries whose value was omitted.
     private(set) var omitted: [Int] = []
 
-    init(valueBytesMax: Int, values: [VersionedValue]) { (self.valueBytesMax, self.values) = (valueBytesMax, values) }
+    init(valueBytesMax: Int, values: [VersionedValue]) {
+        self.valueBytesMax = valueBytesMax
+        self.values = values
+    }
 
     func encoded() -> ByteBuffer {
         var buffer = ByteBuffer()
@@ -46,9 +53,16 @@ struct LockReply {
                     let value = buffer.readSlice(length: Int(valueBytes))
                 else { return nil }
                 entry.found = FoundValue(
-                    bytes: value, stamp: entry.latestKnownStamp, ttlMilliseconds: ttl == .max ? nil : ttl, source: .peer, tags: tags)
+                    bytes: value,
+                    stamp: entry.latestKnownStamp,
+                    ttlMilliseconds: ttl == .max ? nil : ttl,
+                    source: .peer,
+                    tags: tags
+                )
             }
-            if presence == .omitted { omitted.append(values.count) }
+            if presence == .omitted {
+                omitted.append(values.count)
+            }
             values.append(entry)
         }
     }

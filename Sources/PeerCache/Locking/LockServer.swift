@@ -13,19 +13,26 @@ struct LockServer: Plugin {
             guard let (request, keys) = accept(message, isForOwner: true, isStrict: quorumSizes != nil) else { break }
             let deadline = ClusterClock.monotonicNanoseconds + Int64(min(waitMilliseconds, Self.lockWaitMillisecondsMax)) * 1_000_000
             lock(
-                keys, KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection),
-                withValues: wantsValues, request)
+                keys,
+                KeyLock(token: token, isReadOnly: isReadOnly, deadline: deadline, connection: message.reply.connection),
+                withValues: wantsValues,
+                request
+            )
         case .unlock(let token):
             guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
             // Abort the transaction's pending lock requests. Otherwise they could lock the keys after this unlock and never release them.
             request.cache.updateQueue.abortRequests(of: token)
-            for key in keys { request.cache.updateQueue.release(key.bytes, token) }
+            for key in keys {
+                request.cache.updateQueue.release(key.bytes, token)
+            }
             message.reply.send(.ok)
         case .validate(let stamp):
             guard let (request, keys) = accept(message, isForOwner: true, isStrict: false) else { break }
             message.reply.send(
-                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .rejected(.overtaken))
-        default: return false
+                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .rejected(.overtaken)
+            )
+        default:
+            return false
         }
         return true
     }
@@ -43,14 +50,19 @@ struct LockServer: Plugin {
     }
 
     private func lock(_ keys: [HashedKey], _ lock: KeyLock, withValues: Bool, _ request: CacheRequest) {
-        let cache = request.cache, reply = request.reply
-        guard cache.votes == nil else { return lockAsVoter(keys, lock, request) }
+        let cache = request.cache
+        let reply = request.reply
+        guard cache.votes == nil else {
+            return lockAsVoter(keys, lock, request)
+        }
         cache.counters.add(.served, UInt64(keys.count))
         startLocking(request, lock.token) {
             let values = await OwnerLocks(cache: cache).lock(keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
             }
-            guard !values.isEmpty else { return reply.send(cache.cluster.notOwner) }
+            guard !values.isEmpty else {
+                return reply.send(cache.cluster.notOwner)
+            }
             reply.send(.body(LockReply(valueBytesMax: cache.cluster.valueBytesMax, values: values).encoded()))
         }
     }
@@ -63,21 +75,28 @@ struct LockServer: Plugin {
             await body()
             queue.endRequest(of: token)
         }
-        if !isStarted { queue.endRequest(of: token) }
+        if !isStarted {
+            queue.endRequest(of: token)
+        }
     }
 
     /// Serves a lock request for a strict cache (see ``VoterLocks``), without checking that this peer is a voter for the keys. A request
     /// with token 0 takes no lock, and only waits until the keys may be read.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
-        let queue = request.cache.updateQueue, reply = request.reply
+        let queue = request.cache.updateQueue
+        let reply = request.reply
         guard lock.token == 0 else {
             startLocking(request, lock.token) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut()) }
             return
         }
         let locked = keys.map(\.bytes).filter(queue.blocksRead)
-        guard !locked.isEmpty else { return reply.send(.ok) }
+        guard !locked.isEmpty else {
+            return reply.send(.ok)
+        }
         callers.start(reply) {
-            for key in locked { await queue.waitToRead(key) }
+            for key in locked {
+                await queue.waitToRead(key)
+            }
             reply.send(.ok)
         }
     }

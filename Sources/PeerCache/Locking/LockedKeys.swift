@@ -55,7 +55,8 @@ package struct LockedKeys: Sendable {
     /// If this is true, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
-        let gate = cache.writes.gate, timeout = gate.timeouts.withLock { $0.idle }
+        let gate = cache.writes.gate
+        let timeout = gate.timeouts.withLock { $0.idle }
         return ClusterClock.monotonicNanoseconds - start.nanoseconds >= timeout && gate.hasChanged(since: start.stamp)
     }
 
@@ -65,7 +66,11 @@ package struct LockedKeys: Sendable {
     /// - Parameter body: Calls ``ByteCache/lock(_:_:valueBytesMax:until:)``, and must release all of its locks if that throws.
     package static func retrying<Result>(_ body: () async throws -> Result) async throws -> Result {
         while true {
-            do { return try await body() } catch is Refused { try await ClusterClock.sleep(for: .milliseconds(10)) }
+            do {
+                return try await body()
+            } catch is Refused {
+                try await ClusterClock.sleep(for: .milliseconds(10))
+            }
         }
     }
 
@@ -78,10 +83,14 @@ package struct LockedKeys: Sendable {
         do {
             if let voters = VoterLocks(cache) {
                 try await acquire(keys, at: voters)
-                if let valueBytesMax { try await readByQuorum(keys, valueBytesMax: valueBytesMax) }
+                if let valueBytesMax {
+                    try await readByQuorum(keys, valueBytesMax: valueBytesMax)
+                }
             } else {
                 isComplete = try await acquire(keys, valueBytesMax: valueBytesMax)
-                if isComplete, mayHaveExpiredEarly { throw Refused() }
+                if isComplete, mayHaveExpiredEarly {
+                    throw Refused()
+                }
             }
         } catch {
             release()
@@ -103,29 +112,44 @@ package struct LockedKeys: Sendable {
     private mutating func acquire(_ keys: [HashedKey], valueBytesMax: Int?) async throws -> Bool {
         var bytes = 0
         let routing = cluster.routing
-        guard let groups = KeyBatch.groupedByOwner(keys, routing) else { throw KeyClient(cluster: cluster).noOwnerError }
+        guard let groups = KeyBatch.groupedByOwner(keys, routing) else {
+            throw KeyClient(cluster: cluster).noOwnerError
+        }
         for (owner, owned) in groups {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
             while !rest.isEmpty {
                 try Task.checkCancellation()
                 guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timeoutError }
-                let batch = KeyBatch(prefixOf: rest), fences = batch.keys.map(cache.invalidationFence)
-                if lock.token != 0 { requestedKeys[owner, default: []].formUnion(batch.keys.map(\.bytes)) }
+                let batch = KeyBatch(prefixOf: rest)
+                let fences = batch.keys.map(cache.invalidationFence)
+                if lock.token != 0 {
+                    requestedKeys[owner, default: []].formUnion(batch.keys.map(\.bytes))
+                }
                 switch try await request(batch, from: owner, routing, withValues: valueBytesMax != nil) {
-                case .unsupported: return false
-                case .retry: throw Refused()
+                case .unsupported:
+                    return false
+                case .retry:
+                    throw Refused()
                 case .locked(let reply):
                     let now = cluster.now
                     for (index, versioned) in reply.values.enumerated() {
                         let key = batch.keys[index]
                         var found = versioned.found
-                        if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) { found = nil }
+                        if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) {
+                            found = nil
+                        }
                         entries[key.bytes] = Entry(
-                            cached: found.map(ByteCache.Entry.init), version: versioned.latestKnownStamp, readAt: now,
-                            valueBytesMax: reply.valueBytesMax, owner: owner)
+                            cached: found.map(ByteCache.Entry.init),
+                            version: versioned.latestKnownStamp,
+                            readAt: now,
+                            valueBytesMax: reply.valueBytesMax,
+                            owner: owner
+                        )
                         bytes += versioned.found?.bytes.readableBytes ?? 0
                     }
-                    if let valueBytesMax, bytes > valueBytesMax { throw TooLarge() }
+                    if let valueBytesMax, bytes > valueBytesMax {
+                        throw TooLarge()
+                    }
                     rest = rest.dropFirst(reply.values.count)
                 }
             }
@@ -138,7 +162,9 @@ package struct LockedKeys: Sendable {
             requestedKeys[voter] = Set(keys.map(\.bytes))
             guard try await voters.acquire(keys, at: voter, lock) else { throw timeoutError }
         }
-        for key in keys { entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: cluster.valueBytesMax) }
+        for key in keys {
+            entries[key.bytes] = Entry(version: .zero, readAt: .zero, valueBytesMax: cluster.valueBytesMax)
+        }
     }
 
     private mutating func readByQuorum(_ keys: [HashedKey], valueBytesMax: Int) async throws {
@@ -147,7 +173,9 @@ package struct LockedKeys: Sendable {
             let found = try await cache.readCachedUncounted(keys[index])
             try bytes.withLock { bytes in
                 bytes += found?.bytes.readableBytes ?? 0
-                if bytes > valueBytesMax { throw TooLarge() }
+                if bytes > valueBytesMax {
+                    throw TooLarge()
+                }
             }
             return found
         }
@@ -156,8 +184,12 @@ package struct LockedKeys: Sendable {
         let now = cluster.now
         for case (let index, let found?) in values {
             entries[keys[index].bytes] = Entry(
-                cached: ByteCache.Entry(found), version: found.stamp, readAt: now, valueBytesMax: cluster.valueBytesMax,
-                source: found.source)
+                cached: ByteCache.Entry(found),
+                version: found.stamp,
+                readAt: now,
+                valueBytesMax: cluster.valueBytesMax,
+                source: found.source
+            )
         }
     }
 
@@ -172,25 +204,36 @@ package struct LockedKeys: Sendable {
         var timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
         timeout.silenceDeadline = lock.deadline
         let request = Request.lock(
-            token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, wantsValues: withValues)
+            token: lock.token,
+            waitMilliseconds: UInt64(wait / 1_000_000),
+            isReadOnly: lock.isReadOnly,
+            wantsValues: withValues
+        )
         let body: ByteBuffer
         switch await cluster.call(owner, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
-        case .body(let bytes): body = bytes
-        case .rejected(.unsupported): return .unsupported
-        case .rejected(.shuttingDown), .unanswered: return .retry
+        case .body(let bytes):
+            body = bytes
+        case .rejected(.unsupported):
+            return .unsupported
+        case .rejected(.shuttingDown), .unanswered:
+            return .retry
         case .notOwner(let placement):
             _ = KeyClient(cluster: cluster).refused(under: placement, by: owner, routing)
             return .retry
-        case let response: throw cache.error(of: response, from: owner)
+        case let response:
+            throw cache.error(of: response, from: owner)
         }
         guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.values.count else {
             throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
         }
         for index in reply.omitted {
             switch await cache.fetch(batch.keys[index], from: owner, timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))) {
-            case .found(let found): reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
-            case .absent(let stamp): reply.values[index] = VersionedValue(found: nil, latestKnownStamp: stamp)
-            case .refused, .unknown: return .retry
+            case .found(let found):
+                reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
+            case .absent(let stamp):
+                reply.values[index] = VersionedValue(found: nil, latestKnownStamp: stamp)
+            case .refused, .unknown:
+                return .retry
             }
         }
         return .locked(reply)
@@ -204,20 +247,30 @@ package struct LockedKeys: Sendable {
     }
 
     /// Records a hit or a miss for each key of a strict cache, because reading the keys under a lock does not update those metrics.
-    package func countReads() { for (key, entry) in entries { cache.recordRead(cache.key(key), entry.source) } }
+    package func countReads() {
+        for (key, entry) in entries {
+            cache.recordRead(cache.key(key), entry.source)
+        }
+    }
 
     /// Releases the remaining locks without waiting for replies. If a message is lost, the lock still expires or ends with its connection.
     /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
-        for (owner, keys) in requestedKeys { release(keys.subtracting(retained).map(cache.key), at: owner) }
+        for (owner, keys) in requestedKeys {
+            release(keys.subtracting(retained).map(cache.key), at: owner)
+        }
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
         guard owner != cluster.me else {
-            for key in keys { cache.updateQueue.release(key.bytes, lock.token) }
+            for key in keys {
+                cache.updateQueue.release(key.bytes, lock.token)
+            }
             return
         }
-        for batch in KeyBatch.all(of: keys) { cluster.post(cache.message(.unlock(token: lock.token), body: batch.encoded), to: owner) }
+        for batch in KeyBatch.all(of: keys) {
+            cluster.post(cache.message(.unlock(token: lock.token), body: batch.encoded), to: owner)
+        }
     }
 
     // MARK: Writing
@@ -239,7 +292,9 @@ package struct LockedKeys: Sendable {
             try await PeerCacheError.converting { try await writeByQuorum(content, to: key) }
             return true
         }
-        if isOverwrite, preserved.isEmpty { entry.version = VersionedValue.overwriteStamp }
+        if isOverwrite, preserved.isEmpty {
+            entry.version = VersionedValue.overwriteStamp
+        }
         let isAcknowledged = try await PeerCacheError.converting {
             try await cache.changing(.keys([key.hash]), until: lock.deadline) {
                 try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
@@ -265,8 +320,12 @@ package struct LockedKeys: Sendable {
         func decide(_ found: FoundValue?) -> (UpdateAction, isWritten: Bool) {
             // Write only if the key's stamp is unchanged. Finding the value that we wanted to write does not prove that our unacknowledged
             // `writeIfLocked` succeeded, because another client may have written the same value.
-            if found?.stamp == entry.cached?.stamp { return (.write(content, preserving: preserved), true) }
-            guard found == nil, hasExpired(entry) else { return (.keep, false) }
+            if found?.stamp == entry.cached?.stamp {
+                return (.write(content, preserving: preserved), true)
+            }
+            guard found == nil, hasExpired(entry) else {
+                return (.keep, false)
+            }
             // The old value has expired. If the new value inherits that expiry, it has expired too, so skip the write.
             return (preserved.isEmpty ? .write(content) : .keep, true)
         }
@@ -277,7 +336,11 @@ package struct LockedKeys: Sendable {
     }
 
     private func writeByQuorum(_ content: Content, to key: HashedKey) async throws {
-        defer { for (voter, keys) in requestedKeys where keys.contains(key.bytes) { release([key], at: voter) } }
+        defer {
+            for (voter, keys) in requestedKeys where keys.contains(key.bytes) {
+                release([key], at: voter)
+            }
+        }
         guard !lock.hasExpired(at: ClusterClock.monotonicNanoseconds) else {
             throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
         }
@@ -297,7 +360,11 @@ package struct LockedKeys: Sendable {
 
     /// Returns false if the owner has not acknowledged the write.
     private func writeLocked(
-        _ content: Content, keeping preserved: UpdateAction.PreservedAttributes, to key: HashedKey, version: Stamp, at owner: PeerID
+        _ content: Content,
+        keeping preserved: UpdateAction.PreservedAttributes,
+        to key: HashedKey,
+        version: Stamp,
+        at owner: PeerID
     ) async throws -> Bool {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
@@ -307,16 +374,22 @@ package struct LockedKeys: Sendable {
             }
             let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)
             let status = try await cache.owner.write(
-                KeyOwner.Write(content: merged, versionedValue: versioned), to: key, deadline: deadline
+                KeyOwner.Write(content: merged, versionedValue: versioned),
+                to: key,
+                deadline: deadline
             ).status
             return status == .ok || status == .superseded
         }
         let request = Request.compareAndSet(start: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
         switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
-        case .written(let stamp, _): PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
-        case .superseded(let stamp): cache.dropNear(key, below: stamp)
-        case .timedOut: throw cache.owner.unacknowledgedError
-        default: return false
+        case .written(let stamp, _):
+            PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
+        case .superseded(let stamp):
+            cache.dropNear(key, below: stamp)
+        case .timedOut:
+            throw cache.owner.unacknowledgedError
+        default:
+            return false
         }
         return true
     }

@@ -13,7 +13,8 @@ struct OwnerLocks {
     ///   - byteCount: Returns the number of bytes that a value adds to the result.
     /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
-        var values: [VersionedValue] = [], bytes = 0
+        var values: [VersionedValue] = []
+        var bytes = 0
         // Call `admitRequest` for every key, even after it has refused one. If the key's slot has not arrived yet, the call moves the slot
         // up in the transfer queue. All missing slots then arrive together, so the caller need not retry once per slot.
         let routing = cluster.routing
@@ -30,7 +31,9 @@ struct OwnerLocks {
             guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? 0) else { break }
             if let value = versioned.found?.bytes {
                 let count = byteCount(value)
-                if count == 0 { versioned.found?.bytes = ByteBuffer() }
+                if count == 0 {
+                    versioned.found?.bytes = ByteBuffer()
+                }
                 bytes += count + (versioned.found?.tags.bytes.count ?? 0)
             }
             values.append(versioned)

@@ -17,7 +17,8 @@ struct VoterLocks: Sendable {
 
     init?(_ cache: UntypedCache) {
         guard let sizes = cache.quorumSizes else { return nil }
-        (self.cache, self.quorumSizes) = (cache, sizes)
+        self.cache = cache
+        self.quorumSizes = sizes
     }
 
     private func voters(of key: HashedKey, _ routing: Routing) -> [PeerID] {
@@ -28,7 +29,9 @@ struct VoterLocks: Sendable {
     func groupedByVoter(_ keys: [HashedKey], _ routing: Routing) -> [(voter: PeerID, keys: [HashedKey])] {
         var groups: [PeerID: [HashedKey]] = [:]
         for key in keys.sorted(by: { $0.bytes.lexicographicallyPrecedes($1.bytes) }) {
-            for voter in voters(of: key, routing) { groups[voter, default: []].append(key) }
+            for voter in voters(of: key, routing) {
+                groups[voter, default: []].append(key)
+            }
         }
         return groups.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
@@ -36,19 +39,30 @@ struct VoterLocks: Sendable {
     /// Locks keys at one voter. The voter is skipped if it is unreachable, starting, stopping, or runs a version without these locks.
     /// - Returns: False if the lock's deadline has passed.
     func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
-        if voter == cluster.me { return await cache.updateQueue.acquire(keys, lock) }
+        if voter == cluster.me {
+            return await cache.updateQueue.acquire(keys, lock)
+        }
         for batch in KeyBatch.all(of: keys) {
             let wait = lock.deadline - ClusterClock.monotonicNanoseconds
             guard wait > 0 else { return false }
             let timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
             let request = Request.lock(
-                token: lock.token, waitMilliseconds: UInt64(wait / 1_000_000), isReadOnly: lock.isReadOnly, quorumSizes: quorumSizes)
+                token: lock.token,
+                waitMilliseconds: UInt64(wait / 1_000_000),
+                isReadOnly: lock.isReadOnly,
+                quorumSizes: quorumSizes
+            )
             switch await cluster.call(voter, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
-            case .body: continue
-            case .timedOut: return false
-            case .rejected(.overloaded), .unanswered(.overloaded): throw cache.error(of: .unanswered(.overloaded), from: voter)
-            case .unanswered(.cancelled): throw CancellationError()
-            default: return ClusterClock.monotonicNanoseconds < lock.deadline
+            case .body:
+                continue
+            case .timedOut:
+                return false
+            case .rejected(.overloaded), .unanswered(.overloaded):
+                throw cache.error(of: .unanswered(.overloaded), from: voter)
+            case .unanswered(.cancelled):
+                throw CancellationError()
+            default:
+                return ClusterClock.monotonicNanoseconds < lock.deadline
             }
         }
         return true
@@ -59,16 +73,25 @@ struct VoterLocks: Sendable {
     /// A transaction holds its locks at all reachable voters, so it is enough to hear from a majority. One stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
         // Remove duplicate keys, because they would count one voter's answer twice.
-        let keys = Set(keys.map(\.bytes)).map(cache.key), routing = cluster.routing
+        let keys = Set(keys.map(\.bytes)).map(cache.key)
+        let routing = cluster.routing
         var pendingResponses: [[UInt8]: Int] = [:]
-        for key in keys { pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, quorumSizes.readFrom) }
+        for key in keys {
+            pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, quorumSizes.readFrom)
+        }
         await withTaskGroup(of: [HashedKey].self) { group in
             for (voter, keys) in groupedByVoter(keys, routing) {
-                for batch in KeyBatch.all(of: keys) { group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] } }
+                for batch in KeyBatch.all(of: keys) {
+                    group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] }
+                }
             }
             for await answered in group {
-                for key in answered { pendingResponses[key.bytes]? -= 1 }
-                if pendingResponses.values.allSatisfy({ $0 <= 0 }) { break }
+                for key in answered {
+                    pendingResponses[key.bytes]? -= 1
+                }
+                if pendingResponses.values.allSatisfy({ $0 <= 0 }) {
+                    break
+                }
             }
             group.cancelAll()
         }
@@ -77,7 +100,9 @@ struct VoterLocks: Sendable {
     /// Waits until one voter allows the keys to be read. Returns false if it does not respond.
     private func waitToRead(_ batch: KeyBatch, at voter: PeerID) async -> Bool {
         if voter == cluster.me {
-            for key in batch.keys { await cache.updateQueue.waitToRead(key.bytes) }
+            for key in batch.keys {
+                await cache.updateQueue.waitToRead(key.bytes)
+            }
             return true
         }
         let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes), body: batch.encoded)

@@ -3,7 +3,9 @@ internal import PeerCacheEngine
 /// Measures how long a new task waits for each event loop. A loop that is blocked or starved of CPU time delays all of its requests.
 struct LoopProbe: Sendable {
     /// The loops with an outstanding probe, and the time at which each probe was submitted.
-    private final class PendingProbes: Sendable { let loops = Lock<[ObjectIdentifier: Int64]>([:]) }
+    private final class PendingProbes: Sendable {
+        let loops = Lock<[ObjectIdentifier: Int64]>([:])
+    }
 
     let delays = StripedHistograms<CacheMetrics.SingleSeries>(.delays)
     private let pending = PendingProbes()
@@ -15,7 +17,9 @@ struct LoopProbe: Sendable {
         for loop in group.makeIterator() {
             let id = ObjectIdentifier(loop)
             let pendingSince = pending.loops.withLock { sentAt -> Int64? in
-                if let before = sentAt[id] { return before }
+                if let before = sentAt[id] {
+                    return before
+                }
                 sentAt[id] = now
                 return nil
             }

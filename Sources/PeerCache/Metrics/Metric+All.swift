@@ -10,51 +10,71 @@ extension Metric {
 
     private static let caches: [Metric] = [
         Metric(
-            name: "hits_total", kind: .counter,
+            name: "hits_total",
+            kind: .counter,
             help: "Reads served by the near cache, the local store or another peer, even if that peer had to load the value",
-            label: "served", source: .caches([("near", .nearHits), ("own", .ownHits), ("peer", .peerHits)])),
+            label: "served",
+            source: .caches([("near", .nearHits), ("own", .ownHits), ("peer", .peerHits)])
+        ),
         Metric(
-            name: "misses_total", kind: .counter,
+            name: "misses_total",
+            kind: .counter,
             help: "Reads that found no cached value and were loaded locally or returned nothing, by reason",
-            label: "reason", source: .caches(MissReason.allCases.map { ($0.rawValue, $0.wire.counter) } + [("unknown", .missedUntold)])),
+            label: "reason",
+            source: .caches(MissReason.allCases.map { ($0.rawValue, $0.wire.counter) } + [("unknown", .missedUntold)])
+        ),
         cache("loads_total", "Loader calls on this peer", .loads),
         cache("load_errors_total", "Loader calls that threw", .loadErrors),
         perCache(loadDuration, .histogram, "Loader duration in seconds") { .histogram($0.metrics.loadDuration.durations.reading(.all)) },
         cache("coalesced_waits_total", "Reads that waited for another read's load", .coalescedWaits),
         cache(
-            "loads_refused_total", "Reads rejected because of too many running loaders or too many callers waiting for one", .loadsRefused),
+            "loads_refused_total",
+            "Reads rejected because of too many running loaders or too many callers waiting for one",
+            .loadsRefused
+        ),
         cache("fallback_loads_total", "Loads that ran locally because no replica responded; their results are not stored", .fallbackLoads),
         cache("served_requests_total", "Reads served for other peers", .served),
         cache("sets_total", "Set operations issued by this process", .sets),
         cache("removes_total", "Remove operations issued by this process", .removes),
         Metric(
-            name: "operation_errors_total", kind: .counter, help: "Failed operations in this process, by error code", label: "code",
+            name: "operation_errors_total",
+            kind: .counter,
+            help: "Failed operations in this process, by error code",
+            label: "code",
             source: .read { stats in
                 stats.caches.flatMap { cache in
                     ErrorKind.operationErrors.map { MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0))) }
                 }
-            }),
+            }
+        ),
         cache("decode_failures_total", "Stored values that the codec could not decode", .decodeFailures),
         cache("fills_forgotten_total", "Loaded values discarded because of a newer write or removal", .fillsForgotten),
         cache("values_too_large_total", "Loaded values too large to store", .valuesTooLarge),
         cache("expired_hits_total", "Reads served a stale value because the loader failed or was slow", .expiredHits),
         Metric(
-            name: "tier_reads_total", kind: .counter, help: "Keys looked up in the backing store because no peer had them", label: "result",
-            source: .caches([("hit", .tierHits), ("miss", .tierMisses)])),
+            name: "tier_reads_total",
+            kind: .counter,
+            help: "Keys looked up in the backing store because no peer had them",
+            label: "result",
+            source: .caches([("hit", .tierHits), ("miss", .tierMisses)])
+        ),
         cache("near_samples_total", "Near-cache hits checked against the owner", .nearSamples),
         cache("near_stale_total", "Checked near-cache hits that were stale", .nearStale),
         cache("audits_total", "Cached values that an audit compared with the data source", .audits),
         cache("audit_stale_total", "Audited values that differed from the data source and were removed", .auditStale),
         Metric(
-            name: "operation_duration_seconds", kind: .histogram,
-            help: "Duration of this process's operations, excluding near-cache hits", label: "op",
+            name: "operation_duration_seconds",
+            kind: .histogram,
+            help: "Duration of this process's operations, excluding near-cache hits",
+            label: "op",
             source: .read { stats in
                 stats.caches.flatMap { cache in
                     CacheMetrics.Operation.allCases.map {
                         MetricSample(cache.metrics.labels, "\($0)", .histogram(cache.metrics.operations.reading($0)))
                     }
                 }
-            }),
+            }
+        ),
         perCache("cache_bytes", .gauge, "Bytes used by a cache in this peer's store, including overhead") {
             .gauge(Double($0.store.usage(of: $0.index).bytes))
         },
@@ -78,7 +98,8 @@ extension Metric {
             Double(UInt32(truncatingIfNeeded: $0.routing.digest))
         },
         Metric(
-            name: "pending_slots", kind: .gauge,
+            name: "pending_slots",
+            kind: .gauge,
             help: "Slots with unfinished work, by state. unsettled: not fetched yet. owed: kept for a new owner. "
                 + "dirty: a replica missed a write. silent: not served for strict caches yet",
             label: "state",
@@ -88,43 +109,57 @@ extension Metric {
                     ("silent", stats.nonVotingSlots),
                 ]
                 return counts.map { MetricSample(stats.labels, $0, .gauge(Double($1))) }
-            }),
+            }
+        ),
         gauge("store_bytes", "Bytes used by the store, including overhead") { Double($0.memory.usedBytes) },
         gauge("store_limit_bytes", "Capacity of the store in bytes") { Double($0.memory.limit) },
         Metric(
-            name: "hit_ratio", kind: .gauge,
+            name: "hit_ratio",
+            kind: .gauge,
             help: "This process's hit ratio in the last minute, with estimates for half and double the memory. "
-                + "A read served by another peer counts as a hit, even if that peer had to load the value", label: "memory",
+                + "A read served by another peer counts as a hit, even if that peer had to load the value",
+            label: "memory",
             source: .read { stats in
                 guard let ratios = stats.hitRatios else { return [] }
                 return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {
                     MetricSample(stats.labels, $0, .gauge($1))
                 }
-            }),
+            }
+        ),
         gauge("store_entries", "Entries in the store") { Double($0.memory.entries) },
         counter("evictions_total", "Entries evicted because memory was full") { UInt64($0.memory.evictions) },
         counter("expiries_total", "Entries that expired") { UInt64($0.memory.expiries) },
         Metric(
-            name: "dropped_values_total", kind: .counter, help: "Values that the store dropped or did not store, by reason",
+            name: "dropped_values_total",
+            kind: .counter,
+            help: "Values that the store dropped or did not store, by reason",
             label: "reason",
             source: .read { stats in
                 let counts = stats.memory.droppedValues
                 return RemovalCause.allCases.map { MetricSample(stats.labels, $0.name, .count(UInt64(counts[$0]))) }
-            }),
+            }
+        ),
         gauge("near_entries", "Near-cache entries") { Double($0.nearEntries) },
         Metric(
-            name: "everywhere_age_seconds", kind: .gauge, help: "Seconds since an everywhere value was loaded", label: "value",
+            name: "everywhere_age_seconds",
+            kind: .gauge,
+            help: "Seconds since an everywhere value was loaded",
+            label: "value",
             source: .read { stats in
                 stats.everywhereValues.compactMap { value in
                     value.ageMilliseconds.map { MetricSample(stats.labels, value.name, .gauge(Double($0) / 1_000)) }
                 }
-            }),
+            }
+        ),
         Metric(
-            name: "everywhere_decode_failures_total", kind: .counter,
-            help: "Everywhere values from other instances that the codec could not decode", label: "value",
+            name: "everywhere_decode_failures_total",
+            kind: .counter,
+            help: "Everywhere values from other instances that the codec could not decode",
+            label: "value",
             source: .read { stats in
                 stats.everywhereValues.map { MetricSample(stats.labels, $0.name, .count($0.decodeFailureCount)) }
-            }),
+            }
+        ),
         gauge("loaders_running", "Running loaders of all caches, including those whose callers stopped waiting") {
             Double($0.loadersRunning)
         },
@@ -152,10 +187,14 @@ extension Metric {
         peer("peer_requests_total", "Requests to other peers", .peerRequests),
         peer("peer_errors_total", "Requests to other peers that received no response", .peerErrors),
         Metric(
-            name: "rpc_duration_seconds", kind: .histogram, help: "Duration of requests to other peers", label: "kind",
+            name: "rpc_duration_seconds",
+            kind: .histogram,
+            help: "Duration of requests to other peers",
+            label: "kind",
             source: .read { stats in
                 CallKind.allCases.map { MetricSample(stats.labels, "\($0)", .histogram(stats.callDurations.reading($0))) }
-            }),
+            }
+        ),
         link("link_calls_total", "Requests to a peer since its connection opened") { .count($0.calls) },
         link("link_call_seconds_total", "Total duration of requests to a peer since its connection opened") {
             .nanoseconds($0.callNanoseconds)
@@ -169,8 +208,10 @@ extension Metric {
         peer("invalidations_received_total", "Near-cache invalidations received, in keys", .invalidationsReceived),
         peer("invalidation_gaps_total", "Gaps detected in the near-cache invalidations received", .invalidationGaps),
         peer(
-            "sharers_displaced_total", "Keys dropped from other peers' near caches because the owner had no room to track them",
-            .sharersDisplaced),
+            "sharers_displaced_total",
+            "Keys dropped from other peers' near caches because the owner had no room to track them",
+            .sharersDisplaced
+        ),
         peer("clock_skews_total", "Writes from other peers rejected because their stamp was too far in the future", .clockSkew),
         gauge("connections", "Currently connected peers") { Double($0.connections.count) },
         gauge("connections_plain", "Unencrypted connections, including those of observers") { Double($0.plainConnections) },
@@ -183,28 +224,41 @@ extension Metric {
 
     private static let membership: [Metric] = [
         Metric(
-            name: "membership_events_total", kind: .counter, help: "Membership events observed by this peer", label: "event",
+            name: "membership_events_total",
+            kind: .counter,
+            help: "Membership events observed by this peer",
+            label: "event",
             source: .read { stats in
                 EventName.allCases.map { MetricSample(stats.labels, "\($0)", .count(stats.events.value($0))) }
-            }),
+            }
+        ),
         Metric(
-            name: "gossip_messages_total", kind: .counter, help: "Membership messages", label: "direction",
+            name: "gossip_messages_total",
+            kind: .counter,
+            help: "Membership messages",
+            label: "direction",
             source: .read { stats in
                 [
                     MetricSample(stats.labels, "sent", .count(stats.transportCounts.gossipSent)),
                     MetricSample(stats.labels, "received", .count(stats.transportCounts.gossipReceived)),
                 ]
-            }),
+            }
+        ),
         gauge("gossip_health", "0 when healthy; rises to 7 as this peer misses responses and extends its timeouts") {
             Double($0.healthScore)
         },
         Metric(
-            name: "stalled_seconds_total", kind: .counter, help: "Time for which the process was paused, as seen by the failure detector",
-            source: .read { [MetricSample($0.labels, nil, .nanoseconds($0.transportCounts.stalledNanoseconds))] }),
+            name: "stalled_seconds_total",
+            kind: .counter,
+            help: "Time for which the process was paused, as seen by the failure detector",
+            source: .read { [MetricSample($0.labels, nil, .nanoseconds($0.transportCounts.stalledNanoseconds))] }
+        ),
         Metric(
-            name: "event_loop_delay_seconds", kind: .histogram,
+            name: "event_loop_delay_seconds",
+            kind: .histogram,
             help: "Time that a new task waits for an event loop, sampled on each loop once a second",
-            source: .read { [MetricSample($0.labels, nil, .histogram($0.loopDelays))] }),
+            source: .read { [MetricSample($0.labels, nil, .histogram($0.loopDelays))] }
+        ),
     ]
 
     // MARK: The process
@@ -223,11 +277,17 @@ extension Metric {
     }
 
     private static func perCache(
-        _ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (UntypedCache) -> MetricSample.Value
+        _ name: String,
+        _ kind: Kind,
+        _ help: String,
+        _ read: @escaping @Sendable (UntypedCache) -> MetricSample.Value
     ) -> Metric {
         Metric(
-            name: name, kind: kind, help: help,
-            source: .read { stats in stats.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } })
+            name: name,
+            kind: kind,
+            help: help,
+            source: .read { stats in stats.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } }
+        )
     }
 
     private static func peer(_ name: String, _ help: String, _ counter: PeerCounter) -> Metric {
@@ -240,8 +300,12 @@ extension Metric {
 
     private static func region(_ name: String, _ help: String, _ read: @escaping @Sendable (RegionLink.Status) -> Double) -> Metric {
         Metric(
-            name: name, kind: .gauge, help: help, label: "other_region",
-            source: .read { stats in stats.regions.map { MetricSample(stats.labels, $0.name, .gauge(read($0))) } })
+            name: name,
+            kind: .gauge,
+            help: help,
+            label: "other_region",
+            source: .read { stats in stats.regions.map { MetricSample(stats.labels, $0.name, .gauge(read($0))) } }
+        )
     }
 
     private static func counter(_ name: String, _ help: String, _ read: @escaping @Sendable (PeerStatistics) -> UInt64) -> Metric {
@@ -254,25 +318,36 @@ extension Metric {
     private static func link(_ name: String, _ help: String, _ read: @escaping @Sendable (TrafficCounters) -> MetricSample.Value) -> Metric
     {
         Metric(
-            name: name, kind: .counter, help: help, label: "peer",
+            name: name,
+            kind: .counter,
+            help: help,
+            label: "peer",
             source: .read { stats in
                 guard stats.connections.count <= linksMax else { return [] }
                 // Label each peer by name or address, because its ID changes at every restart.
                 var seen: Set<String> = []
                 return stats.connections.compactMap { link in
-                    let address = link.record.address.description, name = link.record.name
+                    let address = link.record.address.description
+                    let name = link.record.name
                     let label = name.isEmpty || seen.contains(name) ? address : name
                     return seen.insert(label).inserted ? MetricSample(stats.labels, label, read(link.traffic)) : nil
                 }
-            })
+            }
+        )
     }
 
     private static func process(
-        _ name: String, _ kind: Kind, _ help: String, _ read: @escaping @Sendable (ProcessStatistics) -> Double?
+        _ name: String,
+        _ kind: Kind,
+        _ help: String,
+        _ read: @escaping @Sendable (ProcessStatistics) -> Double?
     ) -> Metric {
         Metric(
-            name: name, kind: kind, help: help,
+            name: name,
+            kind: kind,
+            help: help,
             source: .read { stats in stats.process.flatMap(read).map { [MetricSample(MetricLabels([]), nil, .gauge($0))] } ?? [] },
-            isProcessMetric: true)
+            isProcessMetric: true
+        )
     }
 }

@@ -3,7 +3,11 @@ internal import PeerCacheEngine
 /// The definition of one metric, with its name, help text and source of samples. ``all`` lists the built-in metrics, and is shared by the
 /// `/metrics` page, the swift-metrics reporter and the documentation tests. Other products add theirs through ``MetricSource``.
 struct Metric: Sendable {
-    enum Kind: String, Sendable { case counter, gauge, histogram }
+    enum Kind: String, Sendable {
+        case counter
+        case gauge
+        case histogram
+    }
 
     enum Source: Sendable {
         /// Each cache reports one sample per listed counter. If there are several counters, ``Metric/label`` is set to each one's `value`.
@@ -34,8 +38,10 @@ struct Metric: Sendable {
             stats.caches.flatMap { cache in
                 counters.map { MetricSample(cache.metrics.labels, $0.value, .count(cache.counters.value($0.counter))) }
             }
-        case .peer(let counter): [MetricSample(stats.labels, nil, .count(stats.counters.value(counter)))]
-        case .read(let read): read(stats)
+        case .peer(let counter):
+            [MetricSample(stats.labels, nil, .count(stats.counters.value(counter)))]
+        case .read(let read):
+            read(stats)
         }
     }
 }
@@ -48,10 +54,15 @@ struct MetricSample: Sendable {
         case gauge(Double)
         case histogram(HistogramReading)
     }
+
     let labels: MetricLabels
     /// The value of the metric's additional label.
     let label: String?
     let value: Value
 
-    init(_ labels: MetricLabels, _ label: String?, _ value: Value) { (self.labels, self.label, self.value) = (labels, label, value) }
+    init(_ labels: MetricLabels, _ label: String?, _ value: Value) {
+        self.labels = labels
+        self.label = label
+        self.value = value
+    }
 }

@@ -16,7 +16,10 @@ package struct PluginMetric: Sendable {
     package let samples: [(label: String, value: UInt64)]
 
     package init(_ name: String, _ help: String, label: String, samples: [(label: String, value: UInt64)]) {
-        (self.name, self.help, self.label, self.samples) = (name, help, label, samples)
+        self.name = name
+        self.help = help
+        self.label = label
+        self.samples = samples
     }
 }
 
@@ -29,9 +32,13 @@ extension Metric {
     fileprivate init(_ metric: PluginMetric) {
         let isCounter = metric.name.hasSuffix("_total")
         self.init(
-            name: metric.name, kind: isCounter ? .counter : .gauge, help: metric.help, label: metric.label,
+            name: metric.name,
+            kind: isCounter ? .counter : .gauge,
+            help: metric.help,
+            label: metric.label,
             source: .read { stats in
                 metric.samples.map { MetricSample(stats.labels, $0.label, isCounter ? .count($0.value) : .gauge(Double($0.value))) }
-            })
+            }
+        )
     }
 }

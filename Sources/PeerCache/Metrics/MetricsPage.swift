@@ -8,15 +8,20 @@ struct MetricsPage {
 
     /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
     static func text(_ stats: PeerStatistics) -> ByteBuffer {
-        var stats = stats, page = MetricsPage()
+        var stats = stats
+        var page = MetricsPage()
         stats.process = ProcessStatistics()
         page.buffer.reserveCapacity(32 * 1024 + stats.caches.count * 12 * 1024)
-        for metric in stats.metrics { page.write(metric, metric.samples(stats)) }
+        for metric in stats.metrics {
+            page.write(metric, metric.samples(stats))
+        }
         return page.buffer
     }
 
     private mutating func write(_ metric: Metric, _ samples: [MetricSample]) {
-        if samples.isEmpty { return }
+        if samples.isEmpty {
+            return
+        }
         let name = metric.fullName
         buffer.writeString("# HELP \(name) \(metric.help)\n# TYPE \(name) \(metric.kind.rawValue)\n")
         for sample in samples {
@@ -25,10 +30,14 @@ struct MetricsPage {
                 labels += "\(labels.isEmpty ? "" : ",")\(labelName)=\"\(MetricLabels.escaped(value))\""
             }
             switch sample.value {
-            case .count(let count): line(name, labels, count)
-            case .nanoseconds(let count): writeLine(name, labels, Double(count) / 1_000_000_000)
-            case .gauge(let value): writeLine(name, labels, value)
-            case .histogram(let reading): write(name, labels, reading)
+            case .count(let count):
+                line(name, labels, count)
+            case .nanoseconds(let count):
+                writeLine(name, labels, Double(count) / 1_000_000_000)
+            case .gauge(let value):
+                writeLine(name, labels, value)
+            case .histogram(let reading):
+                write(name, labels, reading)
             }
         }
     }
@@ -58,7 +67,9 @@ struct MetricsPage {
     }
 
     private mutating func writeLine(_ name: String, _ labels: String, _ value: Double) {
-        if let whole = UInt64(exactly: value) { return line(name, labels, whole) }
+        if let whole = UInt64(exactly: value) {
+            return line(name, labels, whole)
+        }
         writeSeriesName(name, labels)
         buffer.writeString("\(value)\n")
     }

@@ -9,23 +9,29 @@ final class MetricsReporter: Sendable {
         let labels: String
         let label: String?
     }
+
     fileprivate enum Handler {
         case counter(Counter, reported: UInt64)
         case seconds(FloatingPointCounter, reported: UInt64)
         case gauge(Recorder)
         case timer(Timer, reported: [UInt64])
     }
+
     private struct State {
         var handlers: [Key: (handler: Handler, round: UInt64)] = [:]
         var round: UInt64 = 0
         var timerCount = 0
     }
+
     /// The maximum number of durations to report per second, in total and per histogram. Backends like StatsD send a packet per duration.
-    private static let durationsMax = 2000, durationsPerHistogramMax = 100
+    private static let durationsMax = 2000
+    private static let durationsPerHistogramMax = 100
     private let state = Lock(State())
     private let factory: any MetricsFactory
 
-    init(factory: any MetricsFactory) { self.factory = factory }
+    init(factory: any MetricsFactory) {
+        self.factory = factory
+    }
 
     /// Creates a new cache's counters, so that they exist with a value of 0 before the first report. The counters may already exist,
     /// because a cache's name can be registered again with other types. In that case they are left unchanged.
@@ -46,7 +52,9 @@ final class MetricsReporter: Sendable {
     /// registration holds that second lock while it waits for the reporter's lock.
     private static func samples(_ stats: PeerStatistics) -> [Sample] {
         stats.metrics.enumerated().flatMap { index, metric -> [Sample] in
-            if metric.isProcessMetric || metric.name == Metric.loadDuration { return [] }
+            if metric.isProcessMetric || metric.name == Metric.loadDuration {
+                return []
+            }
             return metric.samples(stats).map { (index, metric, $0) }
         }
     }
@@ -67,14 +75,22 @@ final class MetricsReporter: Sendable {
         let samples = Self.samples(stats)
         state.withLock { state in
             state.round += 1
-            for (index, metric, sample) in samples { report(index, metric, sample, &state) }
+            for (index, metric, sample) in samples {
+                report(index, metric, sample, &state)
+            }
             // Destroy the series that no longer have samples. Otherwise the series of departed peers would accumulate with every deploy.
             // Keep such a series for one more report, because its cache may have been registered just after `stats` was captured.
             for (key, entry) in state.handlers where entry.round + 1 < state.round {
                 entry.handler.destroy()
                 state.handlers[key] = nil
             }
-            state.timerCount = state.handlers.values.count { if case .timer = $0.handler { true } else { false } }
+            state.timerCount = state.handlers.values.count {
+                if case .timer = $0.handler {
+                    true
+                } else {
+                    false
+                }
+            }
         }
     }
 
@@ -87,11 +103,15 @@ final class MetricsReporter: Sendable {
 
     private func makeHandler(_ metric: Metric, _ sample: MetricSample) -> Handler {
         let extraLabel = metric.label.flatMap { name in sample.label.map { (name, $0) } }
-        let name = metric.fullName, labels = sample.labels.pairs + (extraLabel.map { [$0] } ?? [])
+        let name = metric.fullName
+        let labels = sample.labels.pairs + (extraLabel.map { [$0] } ?? [])
         return switch sample.value {
-        case .count: .counter(Counter(label: name, dimensions: labels, factory: factory), reported: 0)
-        case .nanoseconds: .seconds(FloatingPointCounter(label: name, dimensions: labels, factory: factory), reported: 0)
-        case .gauge: .gauge(Recorder(label: name, dimensions: labels, aggregate: false, factory: factory))
+        case .count:
+            .counter(Counter(label: name, dimensions: labels, factory: factory), reported: 0)
+        case .nanoseconds:
+            .seconds(FloatingPointCounter(label: name, dimensions: labels, factory: factory), reported: 0)
+        case .gauge:
+            .gauge(Recorder(label: name, dimensions: labels, aggregate: false, factory: factory))
         case .histogram(let reading):
             .timer(Timer(label: name, dimensions: labels, factory: factory), reported: reading.counts.map { _ in 0 })
         }
@@ -103,42 +123,58 @@ extension MetricsReporter.Handler {
         switch (self, value) {
         case (.counter(let counter, let reported), .count(let total)):
             let increase = Self.delta(reported, total)
-            if increase > 0 { counter.increment(by: Int64(clamping: increase)) }
+            if increase > 0 {
+                counter.increment(by: Int64(clamping: increase))
+            }
             self = .counter(counter, reported: total)
         case (.seconds(let counter, let reported), .nanoseconds(let total)):
             let increase = Self.delta(reported, total)
-            if increase > 0 { counter.increment(by: Double(increase) / 1_000_000_000) }
+            if increase > 0 {
+                counter.increment(by: Double(increase) / 1_000_000_000)
+            }
             self = .seconds(counter, reported: total)
-        case (.gauge(let recorder), .gauge(let value)): recorder.record(value)
+        case (.gauge(let recorder), .gauge(let value)):
+            recorder.record(value)
         case (.timer(let timer, let reported), .histogram(let reading)):
             Self.record(zip(reported, reading.counts).map { Self.delta($0, $1) }, reading.buckets, timer, durationsMax)
             self = .timer(timer, reported: reading.counts)
-        default: break  // All samples of a metric have the same kind.
+        default:
+            break  // All samples of a metric have the same kind.
         }
     }
 
     /// Returns the increase since the last report. A lower total means that the counter was reset by a new connection.
-    private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 { total >= reported ? total - reported : total }
+    private static func delta(_ reported: UInt64, _ total: UInt64) -> UInt64 {
+        total >= reported ? total - reported : total
+    }
 
     /// Records a histogram on `timer`. Each duration is recorded as the midpoint of its bucket. If there are more than `durationsMax`
     /// durations, the counts are scaled down, but every non-empty bucket is still recorded at least once.
     private static func record(_ increase: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
         let total = increase.reduce(0, &+)
-        if total == 0 { return }
+        if total == 0 {
+            return
+        }
         for (index, count) in increase.enumerated() where count > 0 {
             let lower = index == 0 ? 0 : buckets.nanoseconds[index - 1]
             let upper = index < buckets.nanoseconds.count ? buckets.nanoseconds[index] : lower
             let times = total <= durationsMax ? count : max(1, UInt64(Double(count) / Double(total) * Double(durationsMax)))
-            for _ in 0..<times { timer.recordNanoseconds((lower + upper) / 2) }
+            for _ in 0..<times {
+                timer.recordNanoseconds((lower + upper) / 2)
+            }
         }
     }
 
     func destroy() {
         switch self {
-        case .counter(let counter, _): counter.destroy()
-        case .seconds(let counter, _): counter.destroy()
-        case .gauge(let recorder): recorder.destroy()
-        case .timer(let timer, _): timer.destroy()
+        case .counter(let counter, _):
+            counter.destroy()
+        case .seconds(let counter, _):
+            counter.destroy()
+        case .gauge(let recorder):
+            recorder.destroy()
+        case .timer(let timer, _):
+            timer.destroy()
         }
     }
 }

@@ -19,7 +19,8 @@ final class PeerMetrics: Sendable {
     init(_ configuration: CachePeerConfiguration, cluster: Cluster, hotKeys: HotKeys) {
         recent = RecentStatistics(configuration, hotKeys: hotKeys, redisPorts: redisPorts)
         collector = ClusterCollector(configuration, cluster: cluster, redisPorts: redisPorts)
-        let factory = configuration.metricsFactory ?? MetricsSystem.factory, region = configuration.identity.region
+        let factory = configuration.metricsFactory ?? MetricsSystem.factory
+        let region = configuration.identity.region
         self.factory = factory is NOOPMetricsHandler ? nil : factory
         reporter = self.factory.map(MetricsReporter.init)
         labels = MetricLabels([("cluster", configuration.cluster)] + (region.isEmpty ? [] : [("region", region)]))
@@ -35,34 +36,64 @@ final class PeerMetrics: Sendable {
         reporter?.register(labels)
         return CacheMetrics(
             labels: labels,
-            loadTimer: factory.map { Timer(label: Metric.prefix + Metric.loadDuration, dimensions: labels.pairs, factory: $0) })
+            loadTimer: factory.map { Timer(label: Metric.prefix + Metric.loadDuration, dimensions: labels.pairs, factory: $0) }
+        )
     }
 }
 
 /// The cases of ``PeerEvent`` that are counted.
 enum EventName: Int, CaseIterable, Sendable {
-    case joined, suspected, refuted, updated, leaving, left, dead, placementChanged, returned, addressUnreachable, addressConflict, isolated
-    case foreignPeer, clockSkew, duplicateIdentity
+    case joined
+    case suspected
+    case refuted
+    case updated
+    case leaving
+    case left
+    case dead
+    case placementChanged
+    case returned
+    case addressUnreachable
+    case addressConflict
+    case isolated
+    case foreignPeer
+    case clockSkew
+    case duplicateIdentity
 
     /// Returns nil for `.snapshot`, because it only summarizes the events that a slow subscriber has missed.
     init?(_ event: PeerEvent) {
         switch event {
-        case .joined: self = .joined
-        case .suspected: self = .suspected
-        case .refuted: self = .refuted
-        case .updated: self = .updated
-        case .leaving: self = .leaving
-        case .left: self = .left
-        case .dead: self = .dead
-        case .placementChanged: self = .placementChanged
-        case .returned: self = .returned
-        case .addressUnreachable: self = .addressUnreachable
-        case .addressConflict: self = .addressConflict
-        case .isolated: self = .isolated
-        case .foreignPeer: self = .foreignPeer
-        case .clockSkew: self = .clockSkew
-        case .duplicateIdentity: self = .duplicateIdentity
-        case .snapshot: return nil
+        case .joined:
+            self = .joined
+        case .suspected:
+            self = .suspected
+        case .refuted:
+            self = .refuted
+        case .updated:
+            self = .updated
+        case .leaving:
+            self = .leaving
+        case .left:
+            self = .left
+        case .dead:
+            self = .dead
+        case .placementChanged:
+            self = .placementChanged
+        case .returned:
+            self = .returned
+        case .addressUnreachable:
+            self = .addressUnreachable
+        case .addressConflict:
+            self = .addressConflict
+        case .isolated:
+            self = .isolated
+        case .foreignPeer:
+            self = .foreignPeer
+        case .clockSkew:
+            self = .clockSkew
+        case .duplicateIdentity:
+            self = .duplicateIdentity
+        case .snapshot:
+            return nil
         }
     }
 }

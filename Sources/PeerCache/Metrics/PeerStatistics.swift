@@ -13,13 +13,18 @@ struct PeerStatistics: Sendable {
     let memory: StoreStatistics
     let missRatioEstimate: MissRatioEstimate
     let slots: (unsettled: Int, owed: Int, dirty: Int)
-    let nonVotingSlots: Int, nearEntries: Int, loadersRunning: Int, journalEntries: Int, pendingRemovals: Int
+    let nonVotingSlots: Int
+    let nearEntries: Int
+    let loadersRunning: Int
+    let journalEntries: Int
+    let pendingRemovals: Int
     let tier: (isUp: Bool, pendingCount: Int)?
     let regions: [RegionLink.Status]
     let everywhereValues: [EverywhereValue]
     let transportCounts: TransportCounts
     let connections: [PeerConnection]
-    let plainConnections: Int, healthScore: Int
+    let plainConnections: Int
+    let healthScore: Int
     let counters: StripedCounters<PeerCounter>
     let events: StripedCounters<EventName>
     let callDurations: StripedHistograms<CallKind>
@@ -32,19 +37,34 @@ struct PeerStatistics: Sendable {
 
 extension CachePeer {
     var statistics: PeerStatistics {
-        let memory = engine.store.memory, transport = transport
+        let memory = engine.store.memory
+        let transport = transport
         var stats = PeerStatistics(
-            labels: metrics.labels, routing: cluster.routing, notReadyReasons: readiness.reasons, caches: engine.caches.all, memory: memory,
-            missRatioEstimate: engine.store.missRatioEstimate(memory), slots: engine.replicator.counts,
-            nonVotingSlots: voters.nonVotingSlotCount, nearEntries: engine.coherence.near.usage.entries,
-            loadersRunning: engine.loaders.count, journalEntries: engine.writes.journal.count,
-            pendingRemovals: engine.pendingRemovals.pendingCount, tier: tier.map { ($0.isUp, $0.pendingCount) },
-            regions: regions?.links.map(\.status) ?? [], everywhereValues: everywhereValues.all,
-            transportCounts: transport.counts, connections: cluster.directory.all(), plainConnections: cluster.directory.plainCount,
-            healthScore: transport.healthScore, counters: cluster.counters, events: eventBroadcast.counts,
+            labels: metrics.labels,
+            routing: cluster.routing,
+            notReadyReasons: readiness.reasons,
+            caches: engine.caches.all,
+            memory: memory,
+            missRatioEstimate: engine.store.missRatioEstimate(memory),
+            slots: engine.replicator.counts,
+            nonVotingSlots: voters.nonVotingSlotCount,
+            nearEntries: engine.coherence.near.usage.entries,
+            loadersRunning: engine.loaders.count,
+            journalEntries: engine.writes.journal.count,
+            pendingRemovals: engine.pendingRemovals.pendingCount,
+            tier: tier.map { ($0.isUp, $0.pendingCount) },
+            regions: regions?.links.map(\.status) ?? [],
+            everywhereValues: everywhereValues.all,
+            transportCounts: transport.counts,
+            connections: cluster.directory.all(),
+            plainConnections: cluster.directory.plainCount,
+            healthScore: transport.healthScore,
+            counters: cluster.counters,
+            events: eventBroadcast.counts,
             callDurations: cluster.callDurations,
             loopDelays: metrics.loopProbe.delays.reading(.all),
-            pluginMetrics: engine.plugins.all.flatMap { ($0 as? any MetricSource)?.metrics ?? [] })
+            pluginMetrics: engine.plugins.all.flatMap { ($0 as? any MetricSource)?.metrics ?? [] }
+        )
         stats.hitRatios = metrics.recent.hitRatios(stats)
         return stats
     }

@@ -10,22 +10,30 @@ extension CachePeerConfiguration {
     static let otherRegionsMax = PeerStatus.regionsMax
 
     func validateRegions() throws(PeerCacheError) {
-        if otherRegions.isEmpty { return }
+        if otherRegions.isEmpty {
+            return
+        }
         func check(_ isValid: Bool, _ message: String) throws(PeerCacheError) {
-            if !isValid { throw PeerCacheError(.invalidConfiguration, message) }
+            if !isValid {
+                throw PeerCacheError(.invalidConfiguration, message)
+            }
         }
         try check(
             !identity.region.isEmpty,
-            "identity.region is empty, but otherRegions is set; use the name that the other regions use for this one")
+            "identity.region is empty, but otherRegions is set; use the name that the other regions use for this one"
+        )
         try check(
             otherRegions.count <= Self.otherRegionsMax,
-            "otherRegions has \(otherRegions.count) regions; use at most \(Self.otherRegionsMax)")
+            "otherRegions has \(otherRegions.count) regions; use at most \(Self.otherRegionsMax)"
+        )
         for (name, discovery) in otherRegions.sorted(by: { $0.key < $1.key }) {
             try check(1...64 ~= name.utf8.count, "otherRegions has the name \"\(name)\"; use 1...64 bytes of UTF-8")
             try check(name != identity.region, "otherRegions has \"\(name)\", which is this region itself (identity.region); leave it out")
             if case .none = discovery.kind {
                 throw PeerCacheError(
-                    .invalidConfiguration, "otherRegions has .none for \"\(name)\"; specify how to discover that region's peers")
+                    .invalidConfiguration,
+                    "otherRegions has .none for \"\(name)\"; specify how to discover that region's peers"
+                )
             }
             _ = try observer(of: name, discovery).validated(me: .random())
         }
@@ -39,7 +47,9 @@ extension CachePeerConfiguration {
         configuration.foreignRegions = Set(otherRegions.keys).union([identity.region]).subtracting([region])
         configuration.otherRegions = [:]
         configuration.memory = .bytes(Self.memoryBytesMin)
-        (configuration.tier, configuration.admin, configuration.minimumPeers) = (nil, nil, nil)
+        configuration.tier = nil
+        configuration.admin = nil
+        configuration.minimumPeers = nil
         configuration.metricsFactory = NOOPMetricsHandler.instance
         configuration.logger[metadataKey: LogKey.region.rawValue] = "\(region)"
         return configuration

@@ -16,16 +16,23 @@ struct CacheHosting: Plugin {
     /// Announces caches on a connection.
     private static func announce(_ known: [WireCache], to connection: PeerConnection) {
         // Observers store no values, but their writes must remove derived values. The names of the inputs need smaller batches.
-        let independent = known.filter { $0.inputs.isEmpty && connection.role == .peer }, dependent = known.filter { !$0.inputs.isEmpty }
+        let independent = known.filter { $0.inputs.isEmpty && connection.role == .peer }
+        let dependent = known.filter { !$0.inputs.isEmpty }
         for batch in independent.slices(of: WireCaches.countMax) + dependent.slices(of: WireCaches.countMax / WireCache.inputsMax) {
             connection.post(Message(.announceCaches, body: WireCaches.bytes(batch)))
         }
     }
 
-    static func announce(_ cache: UntypedCache) { if cache.isAnnounced { broadcast(WireCache(cache), in: cache.cluster) } }
+    static func announce(_ cache: UntypedCache) {
+        if cache.isAnnounced {
+            broadcast(WireCache(cache), in: cache.cluster)
+        }
+    }
 
     private static func broadcast(_ cache: WireCache, in cluster: Cluster) {
-        for connection in cluster.directory.all() + cluster.directory.observers() { announce([cache], to: connection) }
+        for connection in cluster.directory.all() + cluster.directory.observers() {
+            announce([cache], to: connection)
+        }
     }
 
     /// Registers a cache that another peer has announced, and returns it if it or its options are new to this peer.
@@ -33,9 +40,14 @@ struct CacheHosting: Plugin {
         let types = CacheTypes.hosted(fingerprint: cache.type, isVersioned: cache.isVersioned, options: cache.hostOptions)
         guard let name = String(validating: cache.name, as: UTF8.self), !isObserver || !cache.inputs.isEmpty else { return nil }
         var options = CacheOptions(
-            copies: cache.copies, ackedBy: cache.ackedBy, nearFor: Duration(milliseconds: cache.nearMilliseconds),
-            staleFor: Duration(milliseconds: cache.staleMilliseconds))
-        if let announced = cache.hostOptions { options.adopt(announced, storeBytes: storeBytes) }
+            copies: cache.copies,
+            ackedBy: cache.ackedBy,
+            nearFor: Duration(milliseconds: cache.nearMilliseconds),
+            staleFor: Duration(milliseconds: cache.staleMilliseconds)
+        )
+        if let announced = cache.hostOptions {
+            options.adopt(announced, storeBytes: storeBytes)
+        }
         guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
         if let known = caches[name]?.types {
             // If this peer only hosts the cache and the announced types or options are different, assume that a deploy is changing them,
@@ -52,7 +64,9 @@ struct CacheHosting: Plugin {
         // An observer may never connect to the peer that has declared a dependency, so it is told all known inputs. Observers do not pass
         // them on, because a dependency that the application has removed would then never be forgotten.
         let known = caches.all.filter { $0.isAnnounced && !(isObserver && $0.types.isHosted) }.flatMap { cache -> [WireCache] in
-            guard connection.role == .observer else { return [WireCache(cache)] }
+            guard connection.role == .observer else {
+                return [WireCache(cache)]
+            }
             return dependencies.allInputs(of: cache.name).slices(of: WireCache.inputsMax).map { WireCache(cache, inputs: Array($0)) }
         }
         Self.announce(known, to: connection)
@@ -90,12 +104,19 @@ extension UntypedCache {
 
 extension WireCache {
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
-        let options = cache.options, replaces = cache.types.isHosted ? cache.links.nameReplaced(by: cache.name) : options.replaces
+        let options = cache.options
+        let replaces = cache.types.isHosted ? cache.links.nameReplaced(by: cache.name) : options.replaces
         self.init(
-            name: cache.nameBytes, type: cache.typeFingerprint, copies: options.copies, ackedBy: options.ackedBy,
+            name: cache.nameBytes,
+            type: cache.typeFingerprint,
+            copies: options.copies,
+            ackedBy: options.ackedBy,
             nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
-            staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp), isVersioned: cache.types.isVersioned,
-            isRelayed: cache.types.isHosted, replaces: Array((replaces ?? "").utf8))
+            staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
+            isVersioned: cache.types.isVersioned,
+            isRelayed: cache.types.isHosted,
+            replaces: Array((replaces ?? "").utf8)
+        )
         let inputs = inputs ?? (cache.types.isHosted ? cache.dependencies.announcedInputs(of: cache.name) : options.inputNames)
         self.inputs = inputs.map { Array($0.utf8) }
         hostOptions = cache.types.isHosted ? cache.types.hostOptions : (options as? CacheOptions)?.hostOptions(in: cache.store)

@@ -5,15 +5,20 @@ extension CacheOptions {
     func hostOptions(in store: ByteStore) -> HostOptions {
         var options = HostOptions(bypassesTier: tier == false, staysInRegion: acrossRegions == .nothing)
         if announcesMemoryMax, let memoryMax {
-            (options.memoryMax, options.storeBytes) = (UInt64(clamping: memoryMax.bytes), UInt64(clamping: store.memory.limit))
+            options.memoryMax = UInt64(clamping: memoryMax.bytes)
+            options.storeBytes = UInt64(clamping: store.memory.limit)
         }
         return options
     }
 
     /// Applies announced options on a peer whose store has the given size.
     mutating func adopt(_ announced: HostOptions, storeBytes: Int) {
-        if announced.bypassesTier { tier = false }
-        if announced.staysInRegion { acrossRegions = .nothing }
+        if announced.bypassesTier {
+            tier = false
+        }
+        if announced.staysInRegion {
+            acrossRegions = .nothing
+        }
         guard announced.memoryMax > 0 else { return }
         // A cap that suits a large store could exceed a small one, so the cache gets at most the same share of this store.
         let share = min(0.5, Double(announced.memoryMax) / Double(max(1, announced.storeBytes)))

@@ -6,31 +6,51 @@ extension CachePeer {
     /// Returns the cache with this name, creating it if necessary. See ``CacheRegistry/register(_:types:make:)``.
     func register(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         // A hosted cache is not announced, and is registered on an event loop, which must not wait for the lock.
-        if types.isHosted { return findOrCreate(name, options: options, types: types, loader: loader) }
+        if types.isHosted {
+            return findOrCreate(name, options: options, types: types, loader: loader)
+        }
         // A concurrent caller must not get the cache before it has been announced, or the other peers would reject its requests.
         return registration.withLock { _ in findOrCreate(name, options: options, types: types, loader: loader) }
     }
 
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
-        var index = CacheIndex(0), failure: PeerCacheError?
+        var index = CacheIndex(0)
+        var failure: PeerCacheError?
         if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
-            do throws(PeerCacheError) { index = try registerInStore(name, options, types) } catch { failure = error }
+            do throws(PeerCacheError) {
+                index = try registerInStore(name, options, types)
+            } catch {
+                failure = error
+            }
         }
         // A standalone test peer runs a strict cache as a primary-backup cache. With only one peer, both kinds give the same guarantees.
         let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
-        let secret = hashKey.hashSecret(cache: name), hadRenewedEntries = engine.caches[name]?.renewsNearEntries ?? false
+        let secret = hashKey.hashSecret(cache: name)
+        let hadRenewedEntries = engine.caches[name]?.renewsNearEntries ?? false
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
             var definition = CacheDefinition(
-                name: name, options: options, types: types, secret: secret, metrics: metrics.makeCacheMetrics(name))
-            (definition.index, definition.failure) = (index, conflict ?? failure)
-            guard definition.failure == nil else { return engine.makeCache(definition) }
-            (definition.loader, definition.votes) = (loader, votes)
+                name: name,
+                options: options,
+                types: types,
+                secret: secret,
+                metrics: metrics.makeCacheMetrics(name)
+            )
+            definition.index = index
+            definition.failure = conflict ?? failure
+            guard definition.failure == nil else {
+                return engine.makeCache(definition)
+            }
+            definition.loader = loader
+            definition.votes = votes
             if let tier, votes == nil, options.tier != false {
                 let cacheTier = CacheTier(tier, cache: name)
-                (definition.backingStore, definition.observers) = (cacheTier, [cacheTier])
+                definition.backingStore = cacheTier
+                definition.observers = [cacheTier]
             }
-            if let regions { definition.observers.append(regions) }
+            if let regions {
+                definition.observers.append(regions)
+            }
             definition.hasLaggingSource = regions != nil && votes == nil && options.sendsRemovalsToRegions
             return engine.makeCache(definition)
         }
@@ -42,22 +62,31 @@ extension CachePeer {
             return cache
         }
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
-        if hadRenewedEntries, !cache.renewsNearEntries { engine.coherence.invalidateAll() }
-        if let replaced = options.replaces { engine.links.add(name, replaces: replaced) }
-        if !options.inputNames.isEmpty { engine.dependencies.add(name, dependsOn: options.inputNames) }
+        if hadRenewedEntries, !cache.renewsNearEntries {
+            engine.coherence.invalidateAll()
+        }
+        if let replaced = options.replaces {
+            engine.links.add(name, replaces: replaced)
+        }
+        if !options.inputNames.isEmpty {
+            engine.dependencies.add(name, dependsOn: options.inputNames)
+        }
         if options.audit != .off, cluster.isObserver {
             logger.warning(
                 "Cache is not audited on this peer, because an observer owns no keys; register the loader and `audit` on the members",
-                metadata: [LogKey.cache.rawValue: "\(name)"])
+                metadata: [LogKey.cache.rawValue: "\(name)"]
+            )
         } else if options.audit != .off, loader == nil {
             logger.warning(
                 "Cache is not audited on this peer, because it has no loader here; register a loader, or remove `audit`",
-                metadata: [LogKey.cache.rawValue: "\(name)"])
+                metadata: [LogKey.cache.rawValue: "\(name)"]
+            )
         }
         if cache.copiesObjects {
             logger.notice(
                 "Cached values are objects, so each read decodes a new copy; use structs, or set `sharesObjects` if they are never mutated",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"])
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"]
+            )
         }
         if options.isImplicitlyStrict {
             logger.notice(
@@ -65,7 +94,8 @@ extension CachePeer {
                 Cache is strict because `ackedBy` equals `copies`, so `update` and `touch` throw; for a fast cache that survives a crash, \
                 use `.sessions(ttl:)` or `.cacheOnly(ttl:)`, and for a strict one, prefer `.strict`
                 """,
-                metadata: [LogKey.cache.rawValue: "\(name)"])
+                metadata: [LogKey.cache.rawValue: "\(name)"]
+            )
         }
         if !types.isHosted {
             engine.updater.cachesChanged(isStrict: cache.quorumSizes != nil)
@@ -86,28 +116,41 @@ extension CachePeer {
     /// Validates the options, registers the cache in the store, and returns its index there.
     private func registerInStore(_ name: String, _ options: CacheOptions, _ types: CacheTypes) throws(PeerCacheError) -> CacheIndex {
         try options.validate(cache: name)
-        if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone { try check(sizes, cache: name) }
+        if let sizes = options.quorumSizes, !cluster.lifecycle.isAlone {
+            try check(sizes, cache: name)
+        }
         guard options.tier != true || configuration.tier != nil else {
             throw PeerCacheError(
-                .invalidConfiguration, "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration")
+                .invalidConfiguration,
+                "cache \"\(name)\": tier is true, but the peer has no tier; set `tier` in its configuration"
+            )
         }
         guard options.acrossRegions != .values || configuration.otherRegions.count <= 1 else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\": acrossRegions is .values, but there are \(configuration.otherRegions.count) other regions; "
-                    + "values can be replicated to only one, so use .removals")
+                    + "values can be replicated to only one, so use .removals"
+            )
         }
         do throws(StoreError) {
             let index = try engine.store.register(name)
             engine.store.setWatermarkIsolated(options.quorumSizes == nil, index)
-            if types.isVersioned { engine.store.setVersioned(index) }
-            if options.staleWindowTicks > 0 { engine.store.setStaleWindow(index, ticks: options.staleWindowTicks) }
-            if let memoryMax = options.memoryMax { try engine.store.setQuota(index, memoryMax.bytes) }
+            if types.isVersioned {
+                engine.store.setVersioned(index)
+            }
+            if options.staleWindowTicks > 0 {
+                engine.store.setStaleWindow(index, ticks: options.staleWindowTicks)
+            }
+            if let memoryMax = options.memoryMax {
+                try engine.store.setQuota(index, memoryMax.bytes)
+            }
             if let share = ProtectedShare.forCache(named: name) {
                 try engine.store.protect(index, in: share)
             }
             return index
-        } catch { throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))") }
+        } catch {
+            throw PeerCacheError(.invalidConfiguration, "cache \"\(name)\": \(Self.advice(error))")
+        }
     }
 
     private func check(_ sizes: QuorumSizes, cache name: String) throws(PeerCacheError) {
@@ -116,19 +159,22 @@ extension CachePeer {
                 .invalidConfiguration,
                 "cache \"\(name)\" is strict (readFrom + ackedBy > copies), and minimumPeers is nil; "
                     + "set \(configuration.settingNames.minimumPeers) to more than half of the peers that you start, so that a "
-                    + "partitioned minority cannot form a new cluster")
+                    + "partitioned minority cannot form a new cluster"
+            )
         }
         guard sizes.sealQuorum(of: sizes.copies) < sizes.copies || configuration.strictResetAfter != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\" with copies \(sizes.copies), readFrom \(sizes.readFrom) and ackedBy \(sizes.ackedBy) cannot survive "
-                    + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2")
+                    + "the loss of a peer, and strictResetAfter is nil; set it, or use copies 3, readFrom 2 and ackedBy 2"
+            )
         }
         guard voters.votes(of: sizes) != nil else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 "cache \"\(name)\": strict caches already use the maximum of \(VoterDriver.quorumSizesMax) combinations of copies, readFrom "
-                    + "and ackedBy; use one of the existing combinations")
+                    + "and ackedBy; use one of the existing combinations"
+            )
         }
     }
 
@@ -136,9 +182,12 @@ extension CachePeer {
         switch error {
         case .tooManyCaches(let max):
             "the limit of \(max) caches has been reached; register one cache for all tenants, and put the tenant into the key"
-        case .tooManyQuotas(let max): "the limit of \(max) caches with a memoryMax has been reached; leave it nil for this cache"
-        case .noRoom: "\(error); raise `memory`"
-        case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory: "\(error)"
+        case .tooManyQuotas(let max):
+            "the limit of \(max) caches with a memoryMax has been reached; leave it nil for this cache"
+        case .noRoom:
+            "\(error); raise `memory`"
+        case .limitTooSmall, .invalidShards, .cacheNameTooLong, .noMemory:
+            "\(error)"
         }
     }
 }

@@ -25,65 +25,101 @@ extension CachePeerConfiguration {
         if let advertise {
             try check(!advertise.host.isEmpty, "advertise.host", "empty", "use the address that other peers dial, or leave `advertise` nil")
             try check(
-                PeerAddress.isHost(advertise.host), "advertise.host", "\"\(advertise.host)\"",
-                "use a name or an IP address, without brackets or a port")
+                PeerAddress.isHost(advertise.host),
+                "advertise.host",
+                "\"\(advertise.host)\"",
+                "use a name or an IP address, without brackets or a port"
+            )
             // Normalize the address, so that other spellings of a wildcard, such as "0::0", are also rejected.
             let ip = (try? SocketAddress(ipAddress: advertise.host, port: 0))?.ipAddress
             try check(
-                ip != "0.0.0.0" && ip != "::", "advertise.host", "\"\(advertise.host)\", which peers cannot connect to",
-                "use the address at which other peers reach this one, or leave `advertise` nil")
+                ip != "0.0.0.0" && ip != "::",
+                "advertise.host",
+                "\"\(advertise.host)\", which peers cannot connect to",
+                "use the address at which other peers reach this one, or leave `advertise` nil"
+            )
             try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (the bound port) or 1...65535")
         }
         try check(
-            memory.bytes >= Self.memoryBytesMin, "memory", describeSize(memory.bytes),
-            "use at least \(describeSize(Self.memoryBytesMin)), for example .megabytes(2)")
+            memory.bytes >= Self.memoryBytesMin,
+            "memory",
+            describeSize(memory.bytes),
+            "use at least \(describeSize(Self.memoryBytesMin)), for example .megabytes(2)"
+        )
         try check(
-            memory.bytes <= ceiling.bytes, "memory", describeSize(memory.bytes),
-            "this process is limited to \(describeSize(ceiling.bytes)) (\(ceiling.source)); use less, and leave room for the application")
+            memory.bytes <= ceiling.bytes,
+            "memory",
+            describeSize(memory.bytes),
+            "this process is limited to \(describeSize(ceiling.bytes)) (\(ceiling.source)); use less, and leave room for the application"
+        )
         try check(
-            1...WireLimits.valueBytesCeiling ~= limits.valueBytesMax, "limits.valueBytesMax", limits.valueBytesMax,
-            "use 1...\(WireLimits.valueBytesCeiling)")
+            1...WireLimits.valueBytesCeiling ~= limits.valueBytesMax,
+            "limits.valueBytesMax",
+            limits.valueBytesMax,
+            "use 1...\(WireLimits.valueBytesCeiling)"
+        )
         try check(1...1_000_000 ~= limits.requestsPerPeerMax, "limits.requestsPerPeerMax", limits.requestsPerPeerMax, "use 1...1000000")
         try check(1...1_000_000 ~= limits.loadsMax, "limits.loadsMax", limits.loadsMax, "use 1...1000000")
         try check(0...4096 ~= limits.observersMax, "limits.observersMax", limits.observersMax, "use 0...4096")
         if role == .observer, case .none = discovery.kind {
             throw PeerCacheError(
-                .invalidConfiguration, "discovery is .none; an observer needs discovery, because peers do not connect to it")
+                .invalidConfiguration,
+                "discovery is .none; an observer needs discovery, because peers do not connect to it"
+            )
         }
         try check(0...1000 ~= identity.weight, "identity.weight", identity.weight, "use 0...1000")
         for (name, text) in [("name", identity.name), ("zone", identity.zone), ("region", identity.region)] {
             try check(text.utf8.count <= 64, "identity.\(name)", "\(text.utf8.count) bytes long", "use at most 64 bytes of UTF-8")
         }
         try check(
-            requestTimeout >= .milliseconds(10) && requestTimeout <= .seconds(60), "requestTimeout", requestTimeout, "use 10 ms...60 s")
+            requestTimeout >= .milliseconds(10) && requestTimeout <= .seconds(60),
+            "requestTimeout",
+            requestTimeout,
+            "use 10 ms...60 s"
+        )
         try check(isolationTimeout >= .zero && isolationTimeout <= .seconds(86_400), "isolationTimeout", isolationTimeout, "use 0...24 h")
         try check(leaveGrace >= .zero && leaveGrace <= .seconds(300), "leaveGrace", leaveGrace, "use 0...300 s")
 
         try check(handOverTimeout >= .zero && handOverTimeout <= .seconds(600), "handOverTimeout", handOverTimeout, "use 0...600 s")
         try check(
-            (64 << 10)...(16 << 30) ~= transferRate.bytes, "transferRate", "\(transferRate.bytes) bytes",
-            "use 65536 bytes...16 GiB, for example .megabytes(32)")
+            (64 << 10)...(16 << 30) ~= transferRate.bytes,
+            "transferRate",
+            "\(transferRate.bytes) bytes",
+            "use 65536 bytes...16 GiB, for example .megabytes(32)"
+        )
 
-        if let minimumPeers { try check(1...65_535 ~= minimumPeers, "minimumPeers", minimumPeers, "use 1...65535, or nil") }
+        if let minimumPeers {
+            try check(1...65_535 ~= minimumPeers, "minimumPeers", minimumPeers, "use 1...65535, or nil")
+        }
         if let strictResetAfter {
             try check(
-                strictResetAfter >= .seconds(1) && strictResetAfter <= .seconds(86_400), "strictResetAfter", strictResetAfter,
-                "use 1 s...24 h, or nil")
+                strictResetAfter >= .seconds(1) && strictResetAfter <= .seconds(86_400),
+                "strictResetAfter",
+                strictResetAfter,
+                "use 1 s...24 h, or nil"
+            )
         }
 
         try admin?.validate()
         try validateRegions()
         try check(
-            ClientBootstrap(validatingGroup: eventLoopGroup) != nil || eventLoopGroup is any SimulatedEventLoop, "eventLoopGroup",
-            "a \(type(of: eventLoopGroup))", "use a MultiThreadedEventLoopGroup of NIOPosix")
+            ClientBootstrap(validatingGroup: eventLoopGroup) != nil || eventLoopGroup is any SimulatedEventLoop,
+            "eventLoopGroup",
+            "a \(type(of: eventLoopGroup))",
+            "use a MultiThreadedEventLoopGroup of NIOPosix"
+        )
 
         let source = try discovery.source()
         let security = try handshakeSecurity()
         do throws(SecurityConfigurationError) {
             let hashKey = try HashKey(hashKey, security: security, cluster: cluster)
             let handshake = try HandshakeConfiguration(
-                cluster: cluster, security: security, me: me, role: role == .observer ? .observer : .peer,
-                versions: 1...maxProtocolVersion)
+                cluster: cluster,
+                security: security,
+                me: me,
+                role: role == .observer ? .observer : .peer,
+                versions: 1...maxProtocolVersion
+            )
             var record = MemberRecord(id: me, address: PeerAddress(host: bind.host, port: 0))
             record.name = identity.name
             record.zone = identity.zone
@@ -91,11 +127,18 @@ extension CachePeerConfiguration {
             record.weight = UInt16(identity.weight)
             record.versionHigh = maxProtocolVersion
             var transport = TransportConfiguration(
-                handshake: handshake, settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
-                bind: PeerAddress(host: bind.host, port: UInt16(bind.port)), record: record, group: eventLoopGroup, logger: logger)
+                handshake: handshake,
+                settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
+                bind: PeerAddress(host: bind.host, port: UInt16(bind.port)),
+                record: record,
+                group: eventLoopGroup,
+                logger: logger
+            )
             if case .mutualTLS(let certificate, let key, let roots, let names) = self.security?.kind {
                 transport.tls = try MutualTLS(
-                    CertificateFiles(certificate: certificate, key: key, roots: roots, names: names), logger: logger)
+                    CertificateFiles(certificate: certificate, key: key, roots: roots, names: names),
+                    logger: logger
+                )
             }
             transport.developmentScope = developmentScope?.fingerprint
             transport.fallbackPortCount = fallbackPortCount
@@ -126,24 +169,38 @@ extension CachePeerConfiguration {
             var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
             voters.resetAfter = strictResetAfter
             return ValidatedConfiguration(
-                hashKey: hashKey, transport: transport, storeBytes: storeBytes,
-                valueBytesMax: valueBytesMax, replica: replica, voters: voters)
-        } catch { throw PeerCacheError(.invalidConfiguration, error.message) }
+                hashKey: hashKey,
+                transport: transport,
+                storeBytes: storeBytes,
+                valueBytesMax: valueBytesMax,
+                replica: replica,
+                voters: voters
+            )
+        } catch {
+            throw PeerCacheError(.invalidConfiguration, error.message)
+        }
     }
 
     private func handshakeSecurity() throws(PeerCacheError) -> HandshakeSecurity {
         switch security?.kind {
         // With TLS, the peer is already authenticated, so PeerCache's own handshake needs no secret.
-        case .insecure, .mutualTLS: return .insecure
+        case .insecure, .mutualTLS:
+            return .insecure
         case .sharedSecret(let secret, let accepting):
             do {
                 var accepted: [ClusterSecret] = []
-                for text in accepting { accepted.append(try ClusterSecret(text)) }
+                for text in accepting {
+                    accepted.append(try ClusterSecret(text))
+                }
                 return .sharedSecret(try KeyRing(current: ClusterSecret(secret), accepting: accepted))
-            } catch { throw PeerCacheError(.invalidConfiguration, error.message) }
+            } catch {
+                throw PeerCacheError(.invalidConfiguration, error.message)
+            }
         case nil:
             try check(
-                bind.isLoopback, "security", "not set, while bind.host \"\(bind.host)\" is not a loopback address",
+                bind.isLoopback,
+                "security",
+                "not set, while bind.host \"\(bind.host)\" is not a loopback address",
                 "use .sharedSecret(…) with 32 random bytes that all peers share, .mutualTLS(…), or .insecure on a trusted network"
             )
             return .insecure
@@ -152,13 +209,19 @@ extension CachePeerConfiguration {
 
     /// Formats a size for an error message. Sizes up to 16 MiB are not rounded, because they may be close to the minimum of 2 MiB.
     private func describeSize(_ bytes: some BinaryInteger) -> String {
-        if bytes > 0, bytes.isMultiple(of: 1 << 30) { return "\(bytes >> 30) GiB" }
-        if bytes > 0, bytes.isMultiple(of: 1 << 20) { return "\(bytes >> 20) MiB" }
+        if bytes > 0, bytes.isMultiple(of: 1 << 30) {
+            return "\(bytes >> 30) GiB"
+        }
+        if bytes > 0, bytes.isMultiple(of: 1 << 20) {
+            return "\(bytes >> 20) MiB"
+        }
         return bytes > 16 << 20 ? "about \(bytes >> 20) MiB" : "\(bytes) bytes"
     }
 
     private func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
-        if !isValid { throw PeerCacheError(.invalidConfiguration, "\(property) is \(value); \(allowed)") }
+        if !isValid {
+            throw PeerCacheError(.invalidConfiguration, "\(property) is \(value); \(allowed)")
+        }
     }
 }
 
@@ -166,15 +229,18 @@ extension CachePeerConfiguration.Discovery {
     /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
     fileprivate var isDNS: Bool {
         switch kind {
-        case .dns, .services: true
-        case .none, .peers, .custom: false
+        case .dns, .services:
+            true
+        case .none, .peers, .custom:
+            false
         }
     }
 
     /// Returns a function that looks up the peers' addresses, or nil for `.none`.
     fileprivate func source() throws(PeerCacheError) -> DiscoverySource? {
         switch kind {
-        case .none: return nil
+        case .none:
+            return nil
         case .peers(let texts):
             let addresses = try Self.parse(texts)
             return { try await AddressResolver.addresses(of: addresses) }
@@ -183,19 +249,22 @@ extension CachePeerConfiguration.Discovery {
             guard !name.isEmpty, name.count(where: { $0 == ":" }) != 1, let port = UInt16(exactly: port), port > 0 else {
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery is .dns(\"\(name)\", port: \(port)); use a host name without a port, and 1...65535 as the port")
+                    "discovery is .dns(\"\(name)\", port: \(port)); use a host name without a port, and 1...65535 as the port"
+                )
             }
             return { try await AddressResolver.addresses(of: name, port: port) }
         case .services(let name):
             guard !name.isEmpty, name.utf8.count <= 253 else {
                 throw PeerCacheError(
                     .invalidConfiguration,
-                    "discovery is .dns(service: \"\(name)\"); use a name of 1...253 bytes, for example \"_cache._tcp.shop\"")
+                    "discovery is .dns(service: \"\(name)\"); use a name of 1...253 bytes, for example \"_cache._tcp.shop\""
+                )
             }
             return { try await AddressResolver.services(of: name) }
         case .custom(let source):
             return {
-                let texts = try await source.peers(), addresses = texts.compactMap { PeerAddress($0) }
+                let texts = try await source.peers()
+                let addresses = texts.compactMap { PeerAddress($0) }
                 let found = try await AddressResolver.addresses(of: addresses)
                 guard let text = texts.first(where: { PeerAddress($0) == nil }) else { return found }
                 var error = AddressResolutionError(host: text, reason: "use \"host:port\"", isNameUnknown: false)

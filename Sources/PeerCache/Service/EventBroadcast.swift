@@ -4,11 +4,15 @@ internal import ServiceLifecycle
 /// Delivers membership events to all subscribers of ``CachePeer/events``, without waiting for slow ones.
 final class EventBroadcast: Sendable {
     /// A weak reference to a subscriber. The stream owns its subscriber, so releasing the stream ends the subscription.
-    private struct Entry: Sendable { weak var subscriber: Subscriber? }
+    private struct Entry: Sendable {
+        weak var subscriber: Subscriber?
+    }
+
     private struct State {
         var entries: [Entry] = []
         var isFinished = false
     }
+
     private let state = Lock(State())
     let counts = StripedCounters<EventName>()
 
@@ -16,10 +20,14 @@ final class EventBroadcast: Sendable {
         let subscriber = Subscriber()
         let isFinished = state.withLock { state in
             state.entries.removeAll { $0.subscriber?.isFinished ?? true }
-            if !state.isFinished { state.entries.append(Entry(subscriber: subscriber)) }
+            if !state.isFinished {
+                state.entries.append(Entry(subscriber: subscriber))
+            }
             return state.isFinished
         }
-        if isFinished { subscriber.finish() }
+        if isFinished {
+            subscriber.finish()
+        }
         return AsyncStream(unfolding: { await subscriber.nextUntilShutdown() }, onCancel: { subscriber.finish() })
     }
 
@@ -32,11 +40,17 @@ final class EventBroadcast: Sendable {
     /// Delivers an event to all subscribers. Calls must not be concurrent.
     /// - Parameter members: Returns the members after the event. It is called only if a subscriber's buffer is full, with no lock held.
     func send(_ event: PeerEvent, members: () -> [PeerEvent.Member]) {
-        if let name = EventName(event) { counts.add(name) }
+        if let name = EventName(event) {
+            counts.add(name)
+        }
         let slow = subscribers.filter { !$0.offer(event) }
-        if slow.isEmpty { return }
+        if slow.isEmpty {
+            return
+        }
         let snapshot = PeerEvent.snapshot(members())
-        for subscriber in slow { subscriber.replaceBuffer(with: [snapshot, event]) }
+        for subscriber in slow {
+            subscriber.replaceBuffer(with: [snapshot, event])
+        }
     }
 
     func finish() {
@@ -44,7 +58,9 @@ final class EventBroadcast: Sendable {
             state.isFinished = true
             return exchange(&state.entries, with: [])
         }
-        for entry in entries { entry.subscriber?.finish() }
+        for entry in entries {
+            entry.subscriber?.finish()
+        }
     }
 }
 
@@ -60,6 +76,7 @@ private final class Subscriber: Sendable {
         var readers: [UnsafeContinuation<PeerEvent?, Never>] = []
         var isFinished = false
     }
+
     private let state = Lock(State())
 
     var isFinished: Bool { state.withLock { $0.isFinished } }
@@ -67,9 +84,15 @@ private final class Subscriber: Sendable {
     /// Delivers or buffers an event. Returns false if the buffer is full.
     func offer(_ event: PeerEvent) -> Bool {
         let (isAccepted, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
-            if state.isFinished { return (true, nil) }
-            if !state.readers.isEmpty { return (true, state.readers.removeFirst()) }
-            guard state.events.count - state.first < Self.bufferCapacity else { return (false, nil) }
+            if state.isFinished {
+                return (true, nil)
+            }
+            if !state.readers.isEmpty {
+                return (true, state.readers.removeFirst())
+            }
+            guard state.events.count - state.first < Self.bufferCapacity else {
+                return (false, nil)
+            }
             state.events.append(event)
             return (true, nil)
         }
@@ -80,7 +103,8 @@ private final class Subscriber: Sendable {
     /// Replaces the buffered events. If a reader has caught up in the meantime and is waiting, it receives the first new event.
     func replaceBuffer(with events: [PeerEvent]) {
         let reader: UnsafeContinuation<PeerEvent?, Never>? = state.withLock { state in
-            (state.events, state.first) = (events, state.readers.isEmpty ? 0 : 1)
+            state.events = events
+            state.first = state.readers.isEmpty ? 0 : 1
             return state.readers.isEmpty ? nil : state.readers.removeFirst()
         }
         reader?.resume(returning: events.first)
@@ -108,10 +132,14 @@ private final class Subscriber: Sendable {
                     }
                     return (event, false)
                 }
-                if !state.isFinished { state.readers.append(continuation) }
+                if !state.isFinished {
+                    state.readers.append(continuation)
+                }
                 return (nil, state.isFinished)
             }
-            if event != nil || hasEnded { continuation.resume(returning: event) }
+            if event != nil || hasEnded {
+                continuation.resume(returning: event)
+            }
         }
     }
 
@@ -121,6 +149,8 @@ private final class Subscriber: Sendable {
             state.isFinished = true
             return exchange(&state.readers, with: [])
         }
-        for reader in readers { reader.resume(returning: nil) }
+        for reader in readers {
+            reader.resume(returning: nil)
+        }
     }
 }

@@ -30,7 +30,8 @@ final class IgnoredSettingsLog: Sendable {
         let list = ignored.joined(separator: ", ")
         logger.warning(
             "Cache is already registered with other settings, which stay in effect; give each cache its own name",
-            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.reason.rawValue: "ignored: \(list)"])
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.reason.rawValue: "ignored: \(list)"]
+        )
     }
 
     /// Returns the public names of the options that differ.

@@ -4,19 +4,29 @@ internal import PeerCacheEngine
 enum MembershipLog {
     static func write(_ event: MembershipEvent, _ view: () -> MembershipView?, _ clock: ClusterClock, to logger: Logger) {
         switch event {
-        case .joined(let record): logger.info("peer joined", metadata: metadata(record))
-        case .returned(let record): logger.info("peer returned", metadata: metadata(record))
-        case .updated(let record): logger.debug("peer updated its member record", metadata: metadata(record))
-        case .suspected(let peer): logger.debug("peer suspected", metadata: metadata(peer))
-        case .refuted(let peer): logger.debug("peer refuted a suspicion", metadata: metadata(peer))
-        case .leaving(let peer): logger.info("peer is leaving", metadata: metadata(peer))
-        case .left(let peer): logger.info("peer left", metadata: metadata(peer))
+        case .joined(let record):
+            logger.info("peer joined", metadata: metadata(record))
+        case .returned(let record):
+            logger.info("peer returned", metadata: metadata(record))
+        case .updated(let record):
+            logger.debug("peer updated its member record", metadata: metadata(record))
+        case .suspected(let peer):
+            logger.debug("peer suspected", metadata: metadata(peer))
+        case .refuted(let peer):
+            logger.debug("peer refuted a suspicion", metadata: metadata(peer))
+        case .leaving(let peer):
+            logger.info("peer is leaving", metadata: metadata(peer))
+        case .left(let peer):
+            logger.info("peer left", metadata: metadata(peer))
         case .dead(let peer, let cause):
             logger.info("peer is dead", metadata: [LogKey.peer.rawValue: "\(peer)", LogKey.reason.rawValue: "\(cause)"])
-        case .placementChanged: break
+        case .placementChanged:
+            break
         case .addressUnreachable(let address):
             logger.warning(
-                "Other peers cannot reach the advertised address; set `advertise`", metadata: [LogKey.address.rawValue: "\(address)"])
+                "Other peers cannot reach the advertised address; set `advertise`",
+                metadata: [LogKey.address.rawValue: "\(address)"]
+            )
         case .addressConflict(let first, let second):
             logger.warning("Two peers advertise the same address", metadata: [LogKey.peer.rawValue: "\(first), \(second)"])
         case .isolated:
@@ -24,20 +34,26 @@ enum MembershipLog {
                 "More than half of the peers are unresponsive; check that they are running and that this peer can reach them",
                 metadata: [
                     LogKey.address.rawValue: "\(describeUnresponsive(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"
-                ])
+                ]
+            )
         case .foreignPeer(let address, let reason):
             logger.warning(
                 "Cannot connect to a peer: \(reason.advice)",
-                metadata: [LogKey.address.rawValue: "\(address)", LogKey.reason.rawValue: "\(reason)"])
+                metadata: [LogKey.address.rawValue: "\(address)", LogKey.reason.rawValue: "\(reason)"]
+            )
         case .clockSkew(let address):
             logger.warning(
                 "Clock skew with a peer exceeds 10 s; check time synchronization (NTP) on both hosts",
-                metadata: [LogKey.address.rawValue: "\(address)"])
-        case .duplicateIdentity: logger.warning("Another process, such as a cloned machine, uses this peer's ID; switching to a new ID")
+                metadata: [LogKey.address.rawValue: "\(address)"]
+            )
+        case .duplicateIdentity:
+            logger.warning("Another process, such as a cloned machine, uses this peer's ID; switching to a new ID")
         case .duplicateSuspected:
             logger.warning(
-                "Another process, such as a cloned machine, may be using this peer's ID; restart this process if it does not join")
-        case .selfRefuted: logger.warning("Rejoined the cluster after being declared dead; fetching this peer's keys again")
+                "Another process, such as a cloned machine, may be using this peer's ID; restart this process if it does not join"
+            )
+        case .selfRefuted:
+            logger.warning("Rejoined the cluster after being declared dead; fetching this peer's keys again")
         }
     }
 
@@ -46,11 +62,13 @@ enum MembershipLog {
     private static func describeUnresponsive(_ members: [Member], nowMilliseconds now: UInt64) -> String {
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {
-            case .suspect: return "\(member.record.address) suspect"
+            case .suspect:
+                return "\(member.record.address) suspect"
             case .dead:
                 let seconds = (now - min(now, member.since >> 16)) / 1000
                 return seconds <= 120 ? "\(member.record.address) dead for \(seconds) s" : nil
-            case .alive, .leaving, .left: return nil
+            case .alive, .leaving, .left:
+                return nil
             }
         }
         return lost.prefix(10).joined(separator: ", ") + (lost.count > 10 ? " and \(lost.count - 10) more" : "")
@@ -60,28 +78,38 @@ enum MembershipLog {
         [LogKey.peer.rawValue: "\(record.id)", LogKey.address.rawValue: "\(record.address)"]
     }
 
-    private static func metadata(_ peer: PeerID) -> Logger.Metadata { [LogKey.peer.rawValue: "\(peer)"] }
+    private static func metadata(_ peer: PeerID) -> Logger.Metadata {
+        [LogKey.peer.rawValue: "\(peer)"]
+    }
 }
 
 extension ForeignReason {
     /// A description of how the two peers differ and which setting to check.
     var advice: String {
         switch self {
-        case .cluster: "it belongs to another cluster; compare `cluster` on both peers"
-        case .secret: "it has a different shared secret; compare `security` (PEERCACHE_SECRET) on both peers"
+        case .cluster:
+            "it belongs to another cluster; compare `cluster` on both peers"
+        case .secret:
+            "it has a different shared secret; compare `security` (PEERCACHE_SECRET) on both peers"
         case .version:
             "there is no common protocol version; check that the address is a peer port (not Redis), then compare the PeerCache versions"
-        case .outdated: "its PeerCache version is too old; upgrade every instance to commit 2917800d first, and then to this version"
-        case .encryption: "only one of the two peers uses TLS; all peers need the same kind of `security`"
+        case .outdated:
+            "its PeerCache version is too old; upgrade every instance to commit 2917800d first, and then to this version"
+        case .encryption:
+            "only one of the two peers uses TLS; all peers need the same kind of `security`"
         case .certificate:
             "one peer rejects the other's certificate; compare the names, roots and validity of both, and check that a certificate "
                 + "with an extended key usage allows both server and client authentication"
-        case .clock: "the clock skew is too large; check time synchronization (NTP) on both hosts"
-        case .isSelf: "it is this peer itself"
-        case .http: "it is an HTTP server; `discovery` must use the other peers' `bind` port"
+        case .clock:
+            "the clock skew is too large; check time synchronization (NTP) on both hosts"
+        case .isSelf:
+            "it is this peer itself"
+        case .http:
+            "it is an HTTP server; `discovery` must use the other peers' `bind` port"
         case .region:
             "it belongs to a region in `otherRegions`, which is a separate cluster; `discovery` must list only this region's peers"
-        case .settings: "the slots, the placement rule or `hashKey` differ; compare `hashKey` and the PeerCache versions on both peers"
+        case .settings:
+            "the slots, the placement rule or `hashKey` differ; compare `hashKey` and the PeerCache versions on both peers"
         }
     }
 }

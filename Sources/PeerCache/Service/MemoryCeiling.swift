@@ -31,11 +31,14 @@ struct MemoryCeiling: Equatable {
         groups.split(separator: "\n").flatMap { line -> [String] in
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard parts.count == 3 else { return [] }
-            let folder: String, file: String
+            let folder: String
+            let file: String
             if parts[0] == "0", parts[1].isEmpty {
-                (folder, file) = ("/sys/fs/cgroup", "memory.max")
+                folder = "/sys/fs/cgroup"
+                file = "memory.max"
             } else if parts[1].split(separator: ",").contains("memory") {
-                (folder, file) = ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                folder = "/sys/fs/cgroup/memory"
+                file = "memory.limit_in_bytes"
             } else {
                 return []
             }

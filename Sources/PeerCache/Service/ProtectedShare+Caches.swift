@@ -6,9 +6,12 @@ extension ProtectedShare {
     /// The name decides, so a peer also protects the caches that it only hosts, even if an older version has announced them.
     static func forCache(named name: String) -> ProtectedShare? {
         switch name {
-        case "peercache.claims": return .claims
-        case "peercache.singletons": return .singletons
-        default: return name.hasPrefix("peercache.limit.") ? .rateLimits : nil
+        case "peercache.claims":
+            return .claims
+        case "peercache.singletons":
+            return .singletons
+        default:
+            return name.hasPrefix("peercache.limit.") ? .rateLimits : nil
         }
     }
 }

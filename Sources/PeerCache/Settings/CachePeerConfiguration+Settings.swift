@@ -9,12 +9,19 @@ extension CachePeerConfiguration {
         logger = settings.logger
         role = try settings.role
         discovery = try settings.discovery
-        if let address = try settings.endpoint("bind"), role == .peer { bind = address }
+        if let address = try settings.endpoint("bind"), role == .peer {
+            bind = address
+        }
         advertise = try settings.endpoint("advertise")
         try readSecurity(from: settings)
-        if let bytes = try settings.bytes("memory") { memory = .bytes(bytes) }
-        if let bytes = try settings.bytes("valueMax") { limits.valueBytesMax = bytes }
-        (settingNames.memory, settingNames.valueBytesMax) = (settings.displayName("memory"), settings.displayName("valueMax"))
+        if let bytes = try settings.bytes("memory") {
+            memory = .bytes(bytes)
+        }
+        if let bytes = try settings.bytes("valueMax") {
+            limits.valueBytesMax = bytes
+        }
+        settingNames.memory = settings.displayName("memory")
+        settingNames.valueBytesMax = settings.displayName("valueMax")
         tier = settings.text("tier", isSecret: true).map { .redis($0) }
         if let address = try settings.endpoint("admin") {
             admin = .init(port: address.port, host: address.host, token: try settings.secret("adminToken", byteOrderMark: .removed))
@@ -27,18 +34,22 @@ extension CachePeerConfiguration {
     }
 
     private mutating func readSecurity(from settings: Settings) throws(PeerCacheError) {
-        let secret = try settings.secret("secret"), accepted = try settings.secret("acceptedSecret")
-        let explicitHashKey = try settings.secret("hashKey"), certificates = try settings.certificates
+        let secret = try settings.secret("secret")
+        let accepted = try settings.secret("acceptedSecret")
+        let explicitHashKey = try settings.secret("hashKey")
+        let certificates = try settings.certificates
         if accepted != nil {
             let name = settings.displayName("acceptedSecretFile")
             guard secret != nil, certificates == nil else {
                 throw Settings.configurationError(
-                    "\(name) is for rotating a shared secret; use it with \(settings.displayName("secretFile")), without TLS")
+                    "\(name) is for rotating a shared secret; use it with \(settings.displayName("secretFile")), without TLS"
+                )
             }
             guard explicitHashKey != nil else {
                 throw Settings.configurationError(
                     "\(name) needs \(settings.displayName("hashKeyFile")), because keys must stay on their peers when the secret changes; "
-                        + "set it to the cluster's first secret, and keep it after the rotation")
+                        + "set it to the cluster's first secret, and keep it after the rotation"
+                )
             }
         }
         security = certificates ?? secret.map { .sharedSecret($0, accepting: accepted.map { [$0] } ?? []) }
@@ -51,9 +62,12 @@ extension Settings {
     fileprivate var role: CachePeerConfiguration.Role {
         get throws(PeerCacheError) {
             switch text("role")?.lowercased() {
-            case nil, "peer": return .peer
-            case "proxy": return .observer
-            default: throw invalidValueError("role", "expected peer or proxy")
+            case nil, "peer":
+                return .peer
+            case "proxy":
+                return .observer
+            default:
+                throw invalidValueError("role", "expected peer or proxy")
             }
         }
     }
@@ -61,11 +75,17 @@ extension Settings {
     fileprivate var discovery: CachePeerConfiguration.Discovery {
         get throws(PeerCacheError) {
             switch (text("peers"), text("dns")) {
-            case (nil, nil): return .none
+            case (nil, nil):
+                return .none
             case (_?, nil):
-                let addresses = list("peers"), advice = "expected HOST:PORT,HOST:PORT, where 7600 is the usual port"
-                guard !addresses.isEmpty else { throw invalidValueError("peers", advice) }
-                for address in addresses { _ = try endpoint(address, of: "peers", advice: advice) }
+                let addresses = list("peers")
+                let advice = "expected HOST:PORT,HOST:PORT, where 7600 is the usual port"
+                guard !addresses.isEmpty else {
+                    throw invalidValueError("peers", advice)
+                }
+                for address in addresses {
+                    _ = try endpoint(address, of: "peers", advice: advice)
+                }
                 return .peers(addresses)
             case (nil, let name?):
                 // Names that begin with an underscore are SRV records, which include the port.
@@ -85,11 +105,13 @@ extension Settings {
 
     fileprivate var certificates: CachePeerConfiguration.Security? {
         get throws(PeerCacheError) {
-            let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"], values = names.compactMap { text($0) }
+            let names = ["tlsCertificate", "tlsKey", "tlsRoots", "tlsNames"]
+            let values = names.compactMap { text($0) }
             guard !values.isEmpty else { return nil }
             if let missing = names.first(where: { text($0) == nil }) {
                 throw Self.configurationError(
-                    "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", "))
+                    "\(displayName(missing)) is missing: TLS needs all four of " + names.map(displayName).joined(separator: ", ")
+                )
             }
             // Reject PEM data in a setting that expects a path. Otherwise a later error about that path would print the private key.
             if let name = names.first(where: { text($0)?.contains("-----BEGIN") == true }) {
@@ -102,19 +124,28 @@ extension Settings {
     /// The other regions, parsed from a list with one or more addresses per region, such as `us=a:7600,b:7600,ap=c:7600`.
     fileprivate var otherRegions: [String: CachePeerConfiguration.Discovery] {
         get throws(PeerCacheError) {
-            var addresses: [String: [String]] = [:], name = ""
+            var addresses: [String: [String]] = [:]
+            var name = ""
             for part in list("otherRegion") {
                 let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(SettingText.trimmingWhitespace)
-                if pair.count == 2 { name = pair[0] }
-                let address = pair.last ?? "", advice = "expected NAME=HOST:PORT, for example us=cache.us.example.com:7600"
-                guard !part.contains("@"), !name.isEmpty else { throw invalidValueError("otherRegion", advice) }
+                if pair.count == 2 {
+                    name = pair[0]
+                }
+                let address = pair.last ?? ""
+                let advice = "expected NAME=HOST:PORT, for example us=cache.us.example.com:7600"
+                guard !part.contains("@"), !name.isEmpty else {
+                    throw invalidValueError("otherRegion", advice)
+                }
                 _ = try endpoint(address, of: "otherRegion", advice: advice)
                 addresses[name, default: []].append(address)
             }
-            if addresses.isEmpty { return [:] }
+            if addresses.isEmpty {
+                return [:]
+            }
             guard let localRegion = text("region") else {
                 throw Self.configurationError(
-                    "\(displayName("otherRegion")) needs \(displayName("region")), the name that other regions use for this one")
+                    "\(displayName("otherRegion")) needs \(displayName("region")), the name that other regions use for this one"
+                )
             }
             if addresses[localRegion] != nil {
                 throw invalidValueError("otherRegion", "\(localRegion) is this region itself (\(displayName("region"))); leave it out")

@@ -9,15 +9,23 @@ enum SettingText {
         return isQuoted(text) ? trimming(text.dropFirst().dropLast(), isBlank) : text
     }
 
-    static func trimmingWhitespace(_ text: some StringProtocol) -> String { trimming(text) { $0.properties.isWhitespace } }
+    static func trimmingWhitespace(_ text: some StringProtocol) -> String {
+        trimming(text) { $0.properties.isWhitespace }
+    }
 
     /// Describes the stray characters in the text, without revealing the text itself.
     static func artifacts(in text: String) -> [String] {
         var found: [String] = []
         let scalars = text.unicodeScalars
-        if scalars.contains(byteOrderMark) { found.append("a byte-order mark (BOM)") }
-        if scalars.contains("\0") { found.append("NUL bytes (UTF-16 without a byte-order mark)") }
-        if scalars.contains(where: { isInvisible($0) && $0 != byteOrderMark && $0 != "\0" }) { found.append("an invisible character") }
+        if scalars.contains(byteOrderMark) {
+            found.append("a byte-order mark (BOM)")
+        }
+        if scalars.contains("\0") {
+            found.append("NUL bytes (UTF-16 without a byte-order mark)")
+        }
+        if scalars.contains(where: { isInvisible($0) && $0 != byteOrderMark && $0 != "\0" }) {
+            found.append("an invisible character")
+        }
         if scalars.contains("\r") {
             found.append("a Windows line ending (CR)")
         } else if trimmingWhitespace(text) != text {
@@ -27,7 +35,9 @@ enum SettingText {
         if quotes.contains(where: { visible.first == $0.opening && visible.last == $0.closing }), visible.count > 1 {
             found.append("quotation marks")
         }
-        if text.contains(" #") { found.append("a trailing # comment") }
+        if text.contains(" #") {
+            found.append("a trailing # comment")
+        }
         return found
     }
 
@@ -37,7 +47,9 @@ enum SettingText {
             && quotes.contains { text.first == $0.opening && text.last == $0.closing && !text.dropFirst().dropLast().contains($0.closing) }
     }
 
-    private static func isBlank(_ scalar: Unicode.Scalar) -> Bool { scalar.properties.isWhitespace || isInvisible(scalar) }
+    private static func isBlank(_ scalar: Unicode.Scalar) -> Bool {
+        scalar.properties.isWhitespace || isInvisible(scalar)
+    }
 
     private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
         [.format, .control].contains(scalar.properties.generalCategory) && !scalar.properties.isWhitespace
@@ -45,7 +57,9 @@ enum SettingText {
 
     private static func trimming(_ text: some StringProtocol, _ isUnwanted: (Unicode.Scalar) -> Bool) -> String {
         var scalars = Array(text.unicodeScalars.drop(while: isUnwanted))
-        while let last = scalars.last, isUnwanted(last) { scalars.removeLast() }
+        while let last = scalars.last, isUnwanted(last) {
+            scalars.removeLast()
+        }
         return String(String.UnicodeScalarView(scalars))
     }
 }

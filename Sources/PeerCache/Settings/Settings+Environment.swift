@@ -43,28 +43,42 @@ extension Settings {
                 text.split(whereSeparator: \.isNewline).dropFirst().contains(where: { $0.prefixMatch(of: /\s*[A-Z]+_\w+\s*=/) != nil })
             else { continue }
             throw Self.configurationError(
-                "\(displayName(name)) contains further variables, because its file has Windows line endings (CRLF); save the file with LF")
+                "\(displayName(name)) contains further variables, because its file has Windows line endings (CRLF); save the file with LF"
+            )
         }
     }
 
     private static func isUnrelated(_ variable: String, _ value: String) -> Bool {
         // Kubernetes injects variables with these suffixes for every service whose name begins with "peercache".
-        if variable.contains(/_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP|SCTP)/) { return true }
-        if variable.hasSuffix("_PORT"), value.prefixMatch(of: /(tcp|udp|sctp):/) != nil { return true }
-        if programVariables.contains(variable), value.contains("/"), !value.contains("://") { return true }
+        if variable.contains(/_SERVICE_(HOST$|PORT)|_PORT_[0-9]+_(TCP|UDP|SCTP)/) {
+            return true
+        }
+        if variable.hasSuffix("_PORT"), value.prefixMatch(of: /(tcp|udp|sctp):/) != nil {
+            return true
+        }
+        if programVariables.contains(variable), value.contains("/"), !value.contains("://") {
+            return true
+        }
         // The tests read a number from `PEERCACHE_SEED`. Any other value, such as an address, is probably meant as a seed peer.
-        if variable == "PEERCACHE_SEED", UInt64(value) != nil { return true }
+        if variable == "PEERCACHE_SEED", UInt64(value) != nil {
+            return true
+        }
         return developmentVariables.contains { (variable + "_").hasPrefix("PEERCACHE_\($0)_") }
     }
 
-    private static func normalized(_ variable: String) -> [Character] { Array(variable.uppercased().filter { $0.isLetter || $0.isNumber }) }
+    private static func normalized(_ variable: String) -> [Character] {
+        Array(variable.uppercased().filter { $0.isLetter || $0.isNumber })
+    }
 
     /// Returns the known variable that differs only by a typo. If there is none, returns a known variable that ends in the same word.
     private static func closest(to variable: String, in known: [String]) -> String? {
-        let typed = normalized(variable), suffix = typed.dropFirst("PEERCACHE".count)
+        let typed = normalized(variable)
+        let suffix = typed.dropFirst("PEERCACHE".count)
         guard typed.count <= 64, suffix.count > 2 else { return nil }
         let distances = known.map { (variable: $0, edits: editDistance(typed, normalized($0))) }
-        if let best = distances.min(by: { $0.edits < $1.edits }), best.edits <= (suffix.count > 4 ? 2 : 1) { return best.variable }
+        if let best = distances.min(by: { $0.edits < $1.edits }), best.edits <= (suffix.count > 4 ? 2 : 1) {
+            return best.variable
+        }
         return known.first { $0.hasSuffix("_" + String(suffix)) }
     }
 

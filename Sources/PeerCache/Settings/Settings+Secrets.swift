@@ -18,17 +18,21 @@ extension Settings {
         let secret = SettingText.trimmingWhitespace(byteOrderMark == .removed ? unmarked : text)
         let problem: String? =
             switch secret {
-            case "", String(SettingText.byteOrderMark): "is empty"
-            case _ where secret.utf8.count < 16: "has \(secret.utf8.count) bytes"
+            case "", String(SettingText.byteOrderMark):
+                "is empty"
+            case _ where secret.utf8.count < 16:
+                "has \(secret.utf8.count) bytes"
             case _ where secret.contains(where: \.isWhitespace):
                 secret.contains("\0")
                     ? "is probably UTF-16 without a byte-order mark"
                     : secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
-            default: nil
+            default:
+                nil
             }
         if let problem {
             throw Self.configurationError(
-                "\(origin) \(problem); expected at least 16 bytes without white space. To generate a value, run: openssl rand -hex 32")
+                "\(origin) \(problem); expected at least 16 bytes without white space. To generate a value, run: openssl rand -hex 32"
+            )
         }
         warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
         return secret
@@ -42,7 +46,9 @@ extension Settings {
             return (text, Self.variable(name))
         }
         let bytes: [UInt8]
-        do { bytes = try SmallFile.readText(path) } catch {
+        do {
+            bytes = try SmallFile.readText(path)
+        } catch {
             let advice = "the file cannot be read (\(error)); expected the path of a readable file"
             // The user may have given the secret itself instead of a path, so print the value only if it looks like a path.
             let isPath = ["/", "./", "../", "~/"].contains { path.hasPrefix($0) } && !path.contains { "+=".contains($0) }

@@ -19,7 +19,9 @@ package struct Settings: Sendable {
 
     /// The value exactly as it was given. An empty variable counts as unset, because templates often produce one.
     func rawText(_ name: String, isSecret: Bool = false) -> String? {
-        if let text = options?[name] { return text }
+        if let text = options?[name] {
+            return text
+        }
         return lookUp(name, isSecret).flatMap { $0.isEmpty ? nil : $0 }
     }
 
@@ -56,7 +58,8 @@ package struct Settings: Sendable {
             """
             \(origin) contains \(artifacts.joined(separator: " and ")). The value is used exactly as given, so it will not match on \
             peers or clients that have the plain value
-            """)
+            """
+        )
     }
 
     // MARK: Numbers
@@ -71,9 +74,12 @@ package struct Settings: Sendable {
 
     package func flag(_ name: String) throws(PeerCacheError) -> Bool {
         switch text(name)?.lowercased() {
-        case "true", "yes", "on", "1": return true
-        case nil, "false", "no", "off", "0": return false
-        default: throw invalidValueError(name, "expected true or false")
+        case "true", "yes", "on", "1":
+            return true
+        case nil, "false", "no", "off", "0":
+            return false
+        default:
+            throw invalidValueError(name, "expected true or false")
         }
     }
 
@@ -82,9 +88,13 @@ package struct Settings: Sendable {
         guard let text = text(name) else { return nil }
         let advice = "expected a size with a unit, for example 128MB or 2GB"
         // "1,024MB" and "1,5GB" mean different things in different countries.
-        guard !text.contains(",") else { throw invalidValueError(name, "a comma is ambiguous; use a size such as 1.5GB or 1024MB") }
+        guard !text.contains(",") else {
+            throw invalidValueError(name, "a comma is ambiguous; use a size such as 1.5GB or 1024MB")
+        }
         guard let match = text.uppercased().wholeMatch(of: /([0-9.]+(?:E\+?[0-9]+)?)\s*(?:([KMGT])I?)?(B?)/), let count = Double(match.1)
-        else { throw invalidValueError(name, advice) }
+        else {
+            throw invalidValueError(name, advice)
+        }
         let shift = ["K": 10, "M": 20, "G": 30, "T": 40][match.2 ?? ""] ?? 0
         // A small number without a unit was probably meant as megabytes.
         guard match.2 != nil || !match.3.isEmpty || count >= 1024 else {
@@ -105,7 +115,10 @@ package struct Settings: Sendable {
 
     /// Parses one address of the setting `name`. The error gives `advice`, followed by what is wrong with the address.
     func endpoint(
-        _ text: String, of name: String, ports: ClosedRange<Int> = 1...65_535, advice: String
+        _ text: String,
+        of name: String,
+        ports: ClosedRange<Int> = 1...65_535,
+        advice: String
     ) throws(PeerCacheError) -> CachePeerConfiguration.Endpoint {
         func addressError(_ cause: String) -> PeerCacheError {
             invalidValueError(name, "\(advice). The address \(Self.quoted(text)) \(cause)")
@@ -125,7 +138,9 @@ package struct Settings: Sendable {
         } else if host.contains(":") {
             throw addressError("has several colons; put an IPv6 address in brackets, as in [::1]:7600")
         }
-        guard !host.isEmpty else { throw addressError("has no host") }
+        guard !host.isEmpty else {
+            throw addressError("has no host")
+        }
         guard PeerAddress.isHost(host), host.utf8.count <= 255, !host.contains(where: { "\"'".contains($0) }) else {
             throw addressError("has an invalid host")
         }
@@ -137,10 +152,13 @@ package struct Settings: Sendable {
 
     // MARK: Messages
 
-    package static func configurationError(_ message: String) -> PeerCacheError { PeerCacheError(.invalidConfiguration, message) }
+    package static func configurationError(_ message: String) -> PeerCacheError {
+        PeerCacheError(.invalidConfiguration, message)
+    }
 
     package func invalidValueError(_ name: String, _ advice: String) -> PeerCacheError {
-        let text = text(name) ?? "", artifacts = SettingText.artifacts(in: text)
+        let text = text(name) ?? ""
+        let artifacts = SettingText.artifacts(in: text)
         let hint = artifacts.isEmpty ? "" : ". The value contains \(artifacts.joined(separator: " and "))"
         return Self.configurationError("\(displayName(name)) is \(Self.quoted(text)): \(advice)\(hint)")
     }
@@ -157,10 +175,14 @@ package struct Settings: Sendable {
         return otherName.map { "\($0) (\(Self.variable(name)))" } ?? Self.variable(name)
     }
 
-    package static func option(_ name: String) -> String { "--" + separatingWords(name, separator: "-").lowercased() }
+    package static func option(_ name: String) -> String {
+        "--" + separatingWords(name, separator: "-").lowercased()
+    }
 
     /// The environment variable of a setting. swift-configuration derives the same name from the setting's key.
-    package static func variable(_ name: String) -> String { "PEERCACHE_" + separatingWords(name, separator: "_").uppercased() }
+    package static func variable(_ name: String) -> String {
+        "PEERCACHE_" + separatingWords(name, separator: "_").uppercased()
+    }
 
     private static func separatingWords(_ name: String, separator: Character) -> String {
         String(name.flatMap { $0.isUppercase ? [separator, $0] : [$0] })

@@ -52,14 +52,20 @@ public struct CodableStore: Sendable {
 
     /// Removes a key if it is present.
     public func remove(_ key: String) async throws {
-        if StoredJSON.isValidKey(key) { try await cache.remove(Array(key.utf8)) }
+        if StoredJSON.isValidKey(key) {
+            try await cache.remove(Array(key.utf8))
+        }
     }
 
     /// Removes all values on all instances.
-    public func removeAll() async throws { try await cache.removeAll() }
+    public func removeAll() async throws {
+        try await cache.removeAll()
+    }
 
     private func write(_ key: String, _ json: ByteBuffer?, ttl: Duration?) async throws {
-        guard let json, !StoredJSON.expiresImmediately(ttl) else { return try await remove(key) }
+        guard let json, !StoredJSON.expiresImmediately(ttl) else {
+            return try await remove(key)
+        }
         try await cache.set(Array(key.utf8), json, ttl: ttl)
     }
 }
@@ -68,7 +74,9 @@ public struct CodableStore: Sendable {
 extension CodableStore {
     /// Reads a value like ``get(_:as:)``, and decodes it on `eventLoop`.
     public func get<Value: Decodable & SendableMetatype>(
-        _ key: String, as type: Value.Type = Value.self, on eventLoop: any EventLoop
+        _ key: String,
+        as type: Value.Type = Value.self,
+        on eventLoop: any EventLoop
     ) -> EventLoopFuture<Value?> {
         eventLoop.makeFutureWithTask { try await entry(key) }.map { $0?.decodeIfPossible(as: type) }
     }

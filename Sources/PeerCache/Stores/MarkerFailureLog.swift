@@ -9,6 +9,7 @@ final class MarkerFailureLog: Sendable {
         let cache = sessions.cache
         cache.cluster.logger.warning(
             "Failed to store a logout marker, so a running request can restore the session; check for unreachable or overloaded peers",
-            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"])
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
+        )
     }
 }

@@ -14,7 +14,8 @@ struct SessionKeys {
         plain = Array(id.utf8)
         let hash = Cryptography.sha256(plain)
         // These prefix bytes never occur in UTF-8, so a client cannot pass a hash as a session ID.
-        (hashed, removalMarker) = ([0xFF] + hash, [0xFE] + hash)
+        hashed = [0xFF] + hash
+        removalMarker = [0xFE] + hash
     }
 
     /// The hashed key occurs twice, because a concurrent write may move the value from the plain key to the hashed key.

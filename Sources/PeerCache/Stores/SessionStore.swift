@@ -62,11 +62,15 @@ public struct SessionStore: Sendable {
     ///   - ttl: The time to live, or nil to use the store's ``ttl``. Zero or less removes the session.
     public func set(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws {
         let json = try StoredJSON.encode(value)
-        if StoredJSON.expiresImmediately(ttl) { return try await remove(id) }
+        if StoredJSON.expiresImmediately(ttl) {
+            return try await remove(id)
+        }
         let keys = try await prepareKeys(for: id)
         let hasPlain = try await hasValue(keys.plain)
         try await cache.set(keys.hashed, json, ttl: ttl)
-        if hasPlain { try await cache.remove(keys.plain) }
+        if hasPlain {
+            try await cache.remove(keys.plain)
+        }
     }
 
     /// Stores a session if the ID is unused. If several callers in the cluster try this concurrently, only one succeeds.
@@ -114,7 +118,9 @@ public struct SessionStore: Sendable {
     public func writeBack(_ id: String, _ value: some Encodable) async throws {
         let json = try StoredJSON.encode(value)
         let keys = try await prepareKeys(for: id)
-        if try await applyIfPresent(.replace(json), to: keys) { return }
+        if try await applyIfPresent(.replace(json), to: keys) {
+            return
+        }
         // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
         guard try await cache.get(keys.removalMarker) == nil else { return }
         try await cache.change(keys.hashed) { entry in (entry == nil ? .store(json, ttl: nil) : .replace(json), ()) }
@@ -176,17 +182,25 @@ public struct SessionStore: Sendable {
         var unreachableError: PeerCacheError?
         for key in keys.searchOrder {
             do {
-                if let entry = try await cache.get(key) { return entry }
-            } catch let error as PeerCacheError where error.code == .peerUnreachable { unreachableError = error }
+                if let entry = try await cache.get(key) {
+                    return entry
+                }
+            } catch let error as PeerCacheError where error.code == .peerUnreachable {
+                unreachableError = error
+            }
         }
-        if let unreachableError { throw unreachableError }
+        if let unreachableError {
+            throw unreachableError
+        }
         return nil
     }
 
     /// Atomically changes the key that has the session. Returns false if neither key has it.
     private func applyIfPresent(_ change: ByteCache.Change, to keys: SessionKeys) async throws -> Bool {
         for key in keys.searchOrder {
-            if try await cache.change(key, { entry in (entry == nil ? .keep : change, entry != nil) }) { return true }
+            if try await cache.change(key, { entry in (entry == nil ? .keep : change, entry != nil) }) {
+                return true
+            }
         }
         return false
     }
@@ -194,7 +208,9 @@ public struct SessionStore: Sendable {
     /// Returns whether `key` has a value. A write to the hashed key uses this to check the plain key, which
     /// almost never has a value. If no replica responds, this therefore returns false and lets the write proceed.
     private func hasValue(_ key: [UInt8]) async throws -> Bool {
-        do { return try await cache.get(key) != nil } catch let error as PeerCacheError where error.code == .peerUnreachable {
+        do {
+            return try await cache.get(key) != nil
+        } catch let error as PeerCacheError where error.code == .peerUnreachable {
             return false
         }
     }

@@ -26,16 +26,24 @@ public struct StoredJSON: Sendable {
     }
 
     /// Decodes the value. Like a typed cache, this treats a value that cannot be decoded as missing.
-    func decodeIfPossible<Value: Decodable>(as type: Value.Type) -> Value? { try? decode(as: type) }
+    func decodeIfPossible<Value: Decodable>(as type: Value.Type) -> Value? {
+        try? decode(as: type)
+    }
 
     static func encode<Value: Encodable>(_ value: Value) throws -> ByteBuffer {
-        do { return try JSONCoding.encode(value) } catch {
+        do {
+            return try JSONCoding.encode(value)
+        } catch {
             throw PeerCacheError(.encodingFailed, "A value of type \(Value.self) cannot be encoded as JSON.", underlying: error)
         }
     }
 
     /// Whether a value can be stored under this key. Clients can send longer keys, for example in a cookie, and those count as missing.
-    static func isValidKey(_ key: String) -> Bool { key.utf8.count <= WireLimits.keyBytesMax }
+    static func isValidKey(_ key: String) -> Bool {
+        key.utf8.count <= WireLimits.keyBytesMax
+    }
 
-    static func expiresImmediately(_ ttl: Duration?) -> Bool { ttl.map { $0 <= .zero } ?? false }
+    static func expiresImmediately(_ ttl: Duration?) -> Bool {
+        ttl.map { $0 <= .zero } ?? false
+    }
 }

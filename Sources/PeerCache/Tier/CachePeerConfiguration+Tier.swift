@@ -9,6 +9,7 @@ extension CachePeerConfiguration {
             case redis(String)
             case store(any TierStore)
         }
+
         private let kind: Kind
         let keepFor: Duration
         let timeout: Duration
@@ -27,7 +28,9 @@ extension CachePeerConfiguration {
 
         /// Uses a store that the application provides. The other parameters are the same as for ``redis(_:keepFor:timeout:)``.
         public static func store(
-            _ store: any TierStore, keepFor: Duration = .seconds(604_800), timeout: Duration = .milliseconds(200)
+            _ store: any TierStore,
+            keepFor: Duration = .seconds(604_800),
+            timeout: Duration = .milliseconds(200)
         ) -> Tier {
             Tier(kind: .store(store), keepFor: keepFor, timeout: timeout)
         }
@@ -35,18 +38,28 @@ extension CachePeerConfiguration {
         /// Validates the settings and creates the backend, but does not connect to it.
         func makeStore(_ peer: CachePeerConfiguration) throws(PeerCacheError) -> any TierBackend {
             func check(_ isValid: Bool, _ property: String, _ value: Duration, _ allowed: String) throws(PeerCacheError) {
-                if !isValid { throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)") }
+                if !isValid {
+                    throw PeerCacheError(.invalidConfiguration, "tier: \(property) is \(value); \(allowed)")
+                }
             }
             try check(.seconds(60)...(.seconds(365 * 86_400)) ~= keepFor, "keepFor", keepFor, "use 1 min...365 days")
             try check(.milliseconds(10)...(.seconds(10)) ~= timeout, "timeout", timeout, "use 10 ms...10 s")
             switch kind {
-            case .store(let store): return CustomTier(store: store)
+            case .store(let store):
+                return CustomTier(store: store)
             case .redis(let url):
                 let address: RedisAddress
-                do { address = try RedisAddress(url) } catch { throw PeerCacheError(.invalidConfiguration, "tier: \(error)") }
+                do {
+                    address = try RedisAddress(url)
+                } catch {
+                    throw PeerCacheError(.invalidConfiguration, "tier: \(error)")
+                }
                 return RedisTierStore(
-                    address, group: peer.eventLoopGroup, valueBytesMax: peer.limits.valueBytesMax + TierRecord.overhead,
-                    logger: peer.logger)
+                    address,
+                    group: peer.eventLoopGroup,
+                    valueBytesMax: peer.limits.valueBytesMax + TierRecord.overhead,
+                    logger: peer.logger
+                )
             }
         }
     }
@@ -56,7 +69,15 @@ extension CachePeerConfiguration {
 private struct CustomTier: TierBackend {
     let store: any TierStore
 
-    func connect() async throws -> String { try await store.connect() }
-    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] { try await store.read(keys) }
-    func write(_ entries: [TierWrite]) async throws -> [Bool] { try await store.write(entries.map(TierEntry.init)) }
+    func connect() async throws -> String {
+        try await store.connect()
+    }
+
+    func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
+        try await store.read(keys)
+    }
+
+    func write(_ entries: [TierWrite]) async throws -> [Bool] {
+        try await store.write(entries.map(TierEntry.init))
+    }
 }

@@ -7,13 +7,16 @@ public final class MemoryTierStore: TierStore {
         var value: [UInt8]
         var expiresAt: Duration?
     }
+
     private let items = Lock<[[UInt8]: Item]>([:])
 
     /// Creates an empty store.
     public init() {}
 
     /// Always returns the same dataset ID, because this store never loses a write.
-    public func connect() async throws -> String { "memory" }
+    public func connect() async throws -> String {
+        "memory"
+    }
 
     /// Returns the newest value of each key. The result is nil for a key that is missing or has expired.
     public func read(_ keys: [[UInt8]]) async throws -> [[UInt8]?] {
@@ -31,7 +34,9 @@ public final class MemoryTierStore: TierStore {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in
             entries.map { entry in
-                if let old = items[entry.key], TierEntry.version(of: old.value) > entry.version { return false }
+                if let old = items[entry.key], TierEntry.version(of: old.value) > entry.version {
+                    return false
+                }
                 items[entry.key] = Item(value: entry.value, expiresAt: entry.lifetime.map { now + $0 })
                 return true
             }

@@ -34,7 +34,11 @@ public struct TierEntry: Sendable, Hashable {
     /// The time after which the store should drop the entry, or nil if it never expires.
     public let lifetime: Duration?
 
-    package init(key: [UInt8], value: [UInt8], lifetime: Duration?) { (self.key, self.value, self.lifetime) = (key, value, lifetime) }
+    package init(key: [UInt8], value: [UInt8], lifetime: Duration?) {
+        self.key = key
+        self.value = value
+        self.lifetime = lifetime
+    }
 
     /// The version, as 24 lowercase hexadecimal digits. Newer versions compare higher as strings. ``value`` also contains the version.
     public var version: String { Self.version(of: value) }

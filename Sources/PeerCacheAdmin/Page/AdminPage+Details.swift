@@ -10,8 +10,12 @@ extension AdminPage {
             ("State", "\(member.status == .alive ? "alive" : member.statusSummary)"), ("Address", "<code>\(member.address)</code>"),
             ("ID", "<code>\(member.id)</code>"),
         ]
-        if !member.zone.isEmpty { fields.append(("Zone", .name(member.zone))) }
-        if let seconds = member.uptimeSeconds { fields.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago")) }
+        if !member.zone.isEmpty {
+            fields.append(("Zone", .name(member.zone)))
+        }
+        if let seconds = member.uptimeSeconds {
+            fields.append(("Started", "\(NumberFormat.span(seconds: seconds)) ago"))
+        }
         fields.append(("Owns", "\(NumberFormat.percent(Double(member.ownedSlots), of: Double(Slot.count))) of the keys"))
         guard let peerStatus = member.reported else {
             return (
@@ -65,9 +69,12 @@ extension AdminPage {
 
     private func encryption(_ peerStatus: PeerStatus) -> String {
         switch peerStatus.plainConnections {
-        case nil: ""
-        case 0?: peerStatus.connections == 0 ? "" : ", encrypted"
-        case let plain?: ", \(plain) not encrypted"
+        case nil:
+            ""
+        case 0?:
+            peerStatus.connections == 0 ? "" : ", encrypted"
+        case let plain?:
+            ", \(plain) not encrypted"
         }
     }
 
@@ -125,7 +132,8 @@ extension AdminPage {
 
     /// Renders a latency histogram, up to the last bucket that is not empty.
     private func distribution(_ title: String, _ counts: [UInt64], _ buckets: DurationBuckets) -> HTML {
-        let total = counts.reduce(0, &+), maxCount = counts.max() ?? 0
+        let total = counts.reduce(0, &+)
+        let maxCount = counts.max() ?? 0
         guard total > 0, let last = counts.lastIndex(where: { $0 > 0 }) else {
             return "<section><h2>\(title)</h2><p class=\"soft\">None in the last minute.</p></section>"
         }

@@ -15,6 +15,7 @@ struct KeyLookupForm: Sendable, Hashable {
         case uuid = "UUID"
         case hexadecimal = "Hex bytes"
     }
+
     var cache = ""
     var format = Format.text
     var key = ""
@@ -22,15 +23,19 @@ struct KeyLookupForm: Sendable, Hashable {
     /// The bytes that `CacheKey` would produce for the key, or nil if the text is not valid in the selected format.
     var bytes: [UInt8]? {
         switch format {
-        case .text: return Array(key.utf8)
+        case .text:
+            return Array(key.utf8)
         case .integer:
             let digits = key.filter { !$0.isWhitespace }
             // A number above `Int64.max` can only be a `UInt64`.
             return (Int64(digits).map(UInt64.init(bitPattern:)) ?? UInt64(digits)).map { withUnsafeBytes(of: $0.bigEndian, Array.init) }
-        case .uuid: return UUID(uuidString: key.filter { !$0.isWhitespace }).map { withUnsafeBytes(of: $0.uuid, Array.init) }
+        case .uuid:
+            return UUID(uuidString: key.filter { !$0.isWhitespace }).map { withUnsafeBytes(of: $0.uuid, Array.init) }
         case .hexadecimal:
             var digits = Array(key.utf8.filter { $0 != 0x20 })
-            if digits.starts(with: Array("0x".utf8)) { digits.removeFirst(2) }
+            if digits.starts(with: Array("0x".utf8)) {
+                digits.removeFirst(2)
+            }
             guard digits.count.isMultiple(of: 2), digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }) else { return nil }
             return stride(from: 0, to: digits.count, by: 2).compactMap {
                 UInt8(String(decoding: digits[$0..<$0 + 2], as: UTF8.self), radix: 16)
@@ -48,9 +53,12 @@ extension AdminPage {
         }
         let result: HTML =
             switch lookup {
-            case nil: .none
-            case .success(let report): explanation(report, input)
-            case .failure(let error): .finding(.wrong("Lookup failed", "", remedy: error.message))
+            case nil:
+                .none
+            case .success(let report):
+                explanation(report, input)
+            case .failure(let error):
+                .finding(.wrong("Lookup failed", "", remedy: error.message))
             }
         return """
             <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
@@ -77,17 +85,22 @@ extension AdminPage {
             ("Owner", report.owner.map(peer) ?? "none, because no peer owns any slots"),
             ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
         ]
-        if let event = report.lastEvent { fields.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer))) }
+        if let event = report.lastEvent {
+            fields.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer)))
+        }
         if let reason = report.dropReason {
             fields.append(("Drop reason", "<code>\(reason)</code>"))
         }
         if report.isStored {
             fields.append(
-                ("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")"))
+                ("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")")
+            )
             fields.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
         }
         fields.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = report.lastRead { fields.append(("Last read here", "\(last.displayText)")) }
+        if let last = report.lastRead {
+            fields.append(("Last read here", "\(last.displayText)"))
+        }
         fields.append(("Slot", "\(report.slot) of \(Slot.count)"))
         return """
             <section><h2><code>\(HTML.name(input.key.isEmpty ? "The key" : input.key))</code> <small>in \(HTML.name(input.cache))</small></h2>
@@ -98,14 +111,22 @@ extension AdminPage {
     private func displayText(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
         let reason: HTML =
             switch event.loss {
-            case nil: .none
-            case .neverHeld?: "the owner has no record of it"
-            case .expired?: "it expired"
-            case .evicted?: "it was evicted because memory was full"
-            case .removed?: "it was removed"
-            case .removedByTag?: "it was removed by tag"
-            case .undecodable?: "it could not be decoded"
-            case .ownerLost?: "all of its replicas died"
+            case nil:
+                .none
+            case .neverHeld?:
+                "the owner has no record of it"
+            case .expired?:
+                "it expired"
+            case .evicted?:
+                "it was evicted because memory was full"
+            case .removed?:
+                "it was removed"
+            case .removedByTag?:
+                "it was removed by tag"
+            case .undecodable?:
+                "it could not be decoded"
+            case .ownerLost?:
+                "all of its replicas died"
             }
         let age: HTML =
             event.millisecondsAgo.map {
@@ -118,12 +139,18 @@ extension AdminPage {
 extension ValueSource {
     fileprivate var displayText: String {
         switch self {
-        case .near: "served from the near cache"
-        case .own: "served from the local store"
-        case .peer: "served by the owner"
-        case .fallback: "served by another replica because the owner did not respond"
-        case .loaded: "served by the loader"
-        case .absent: "no value was found"
+        case .near:
+            "served from the near cache"
+        case .own:
+            "served from the local store"
+        case .peer:
+            "served by the owner"
+        case .fallback:
+            "served by another replica because the owner did not respond"
+        case .loaded:
+            "served by the loader"
+        case .absent:
+            "no value was found"
         }
     }
 }

@@ -5,7 +5,8 @@ extension AdminPage {
     var redisClients: HTML {
         let ports = status.redisPorts
         guard !ports.isEmpty else { return .none }
-        let clients = ports.reduce(0) { $0 + $1.stats.clients }, commands = ports.reduce(0) { $0 + $1.stats.commandsPerSecond }
+        let clients = ports.reduce(0) { $0 + $1.stats.clients }
+        let commands = ports.reduce(0) { $0 + $1.stats.commandsPerSecond }
         let busiest = ports.sorted { $0.stats.commandsPerSecond > $1.stats.commandsPerSecond }.prefix(Self.redisPortsShown)
         let note = busiest.count < ports.count ? " · the \(busiest.count) busiest of \(ports.count) peers" : ""
         let rows = busiest.sorted { NaturalOrder($0.title) < NaturalOrder($1.title) }.map { id, title, stats -> HTML in
@@ -27,9 +28,13 @@ extension ClusterStatus {
     /// The processes that have a Redis port. An observer ("proxy") is not a member, so it has no ID and appears only on its own admin page.
     var redisPorts: [(id: String?, title: String, stats: PeerStatus.RedisClients)] {
         var ports: [(id: String?, title: String, stats: PeerStatus.RedisClients)] = []
-        if let stats = observerRedisClients { ports.append((nil, "This proxy", stats)) }
+        if let stats = observerRedisClients {
+            ports.append((nil, "This proxy", stats))
+        }
         for member in members {
-            if let stats = member.reported?.redisClients { ports.append((member.id, member.title, stats)) }
+            if let stats = member.reported?.redisClients {
+                ports.append((member.id, member.title, stats))
+            }
         }
         return ports
     }

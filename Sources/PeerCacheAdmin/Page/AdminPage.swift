@@ -47,7 +47,8 @@ struct AdminPage: Sendable {
     private var findings: HTML { "<div class=\"findings\">\(status.findings.prefix(8).map { finding in HTML.finding(finding) })</div>" }
 
     private var tiles: HTML {
-        let sum = ClusterStatus.totals(caches), reports = status.reported
+        let sum = ClusterStatus.totals(caches)
+        let reports = status.reported
         let fullest = reports.max { $0.memoryUtilization < $1.memoryUtilization }
         let used = reports.reduce(0) { $0 + $1.storeBytes }
         let failed = sum.loadErrors > 0 ? ", \(NumberFormat.percent(sum.loadErrors, of: sum.loads)) of them failed" : ""
@@ -78,7 +79,9 @@ struct AdminPage: Sendable {
 
     private var hitRatioEstimates: HTML {
         guard let ratios = status.hitRatios else { return .none }
-        func percent(_ ratio: Double) -> String { NumberFormat.percent(ratio, of: 1) }
+        func percent(_ ratio: Double) -> String {
+            NumberFormat.percent(ratio, of: 1)
+        }
         return
             "<span class=\"note\">Hit ratio with half the memory: \(percent(ratios.half)), now: \(percent(ratios.now)), double: \(percent(ratios.double))</span>"
     }
@@ -131,7 +134,8 @@ struct AdminPage: Sendable {
         }
         // All peers have the same caches. Each peer lists only its most frequently read caches, and reports how many others it left out.
         let count = status.reported.reduce(caches.count) { max($0, $1.caches.count &+ $1.cachesLeftOut) }
-        let used = caches.filter { !$0.isIdle }, shown = used.prefix(Self.cachesShown)
+        let used = caches.filter { !$0.isIdle }
+        let shown = used.prefix(Self.cachesShown)
         let countText = shown.count < used.count || caches.count < count ? "the \(shown.count) most read of \(count)" : "\(count)"
         return "<section><h2>Caches <small>\(countText)</small></h2>\(shown.isEmpty ? .none : table(of: shown))\(idleCaches)</section>"
     }
@@ -204,24 +208,41 @@ extension PeerStatus {
 
 extension ClusterStatus.Member {
     var level: Finding.Level {
-        if status == .dead || (reported?.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return .wrong }
-        if status != .alive || reported?.reasons.isEmpty == false { return .moving }
+        if status == .dead || (reported?.loopDelay ?? 0) > ClusterStatus.loopDelayMax {
+            return .wrong
+        }
+        if status != .alive || reported?.reasons.isEmpty == false {
+            return .moving
+        }
         return reported == nil ? .moving : .good
     }
 
     /// A summary of the member's state in two or three words.
     var statusSummary: String {
         switch status {
-        case .dead: return "\(cause.map { "\($0)" } ?? "dead") \(NumberFormat.span(seconds: secondsSinceDeparture ?? 0)) ago"
-        case .suspect: return "not responding"
-        case .leaving: return "leaving"
-        case .left: return "left"
-        case .alive: break
+        case .dead:
+            return "\(cause.map { "\($0)" } ?? "dead") \(NumberFormat.span(seconds: secondsSinceDeparture ?? 0)) ago"
+        case .suspect:
+            return "not responding"
+        case .leaving:
+            return "leaving"
+        case .left:
+            return "left"
+        case .alive:
+            break
         }
-        guard let reported else { return "no status" }
-        if (reported.loopDelay ?? 0) > ClusterStatus.loopDelayMax { return "slow to respond" }
-        if reported.unsettled > 0 { return "fetching \(NumberFormat.count(reported.unsettled)) slots" }
-        if !reported.reasons.isEmpty { return "not ready" }
+        guard let reported else {
+            return "no status"
+        }
+        if (reported.loopDelay ?? 0) > ClusterStatus.loopDelayMax {
+            return "slow to respond"
+        }
+        if reported.unsettled > 0 {
+            return "fetching \(NumberFormat.count(reported.unsettled)) slots"
+        }
+        if !reported.reasons.isEmpty {
+            return "not ready"
+        }
         return zone.isEmpty ? "up \(NumberFormat.span(seconds: uptimeSeconds ?? reported.seconds))" : zone
     }
 }

@@ -1,6 +1,8 @@
 extension HTML {
     /// Isolates a user-supplied name so that its text direction does not affect the surrounding text.
-    static func name(_ text: String) -> HTML { "<bdi>\(text)</bdi>" }
+    static func name(_ text: String) -> HTML {
+        "<bdi>\(text)</bdi>"
+    }
 
     /// Renders a bar for a fraction in 0...1. If `warnsIfFull` is true, a full bar is drawn in the warning colour.
     static func bar(_ fraction: Double, warnsIfFull: Bool = true) -> HTML {
@@ -16,7 +18,8 @@ extension HTML {
         let total = max(cache.readCount, .leastNonzeroMagnitude)
         var start = 0.0
         let parts = [("near", cache.near), ("own", cache.own), ("peer-hit", cache.peer), ("miss", cache.misses)].map {
-            kind, count -> HTML in
+            kind,
+            count -> HTML in
             defer { start += count / total }
             return "<rect class=\"\(kind)\" x=\"\(width(start))\" width=\"\(width(count / total))\" height=\"1\"/>"
         }
@@ -43,10 +46,14 @@ extension HTML {
     static func finding(_ finding: Finding) -> HTML {
         let icon: HTML =
             switch finding.level {
-            case .good: "<path d=\"M5 11.5l4 4 8-9\"/>"
-            case .advice: "<path d=\"M11 10v6M11 5.5v.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
-            case .moving: "<path d=\"M11 5v6.5l4 2.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
-            case .wrong: "<path d=\"M11 6v6M11 15.5v.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
+            case .good:
+                "<path d=\"M5 11.5l4 4 8-9\"/>"
+            case .advice:
+                "<path d=\"M11 10v6M11 5.5v.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
+            case .moving:
+                "<path d=\"M11 5v6.5l4 2.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
+            case .wrong:
+                "<path d=\"M11 6v6M11 15.5v.5\"/><circle cx=\"11\" cy=\"11\" r=\"9\"/>"
             }
         return """
             <div class="finding \("\(finding.level)")"><svg viewBox="0 0 22 22" fill="none" stroke="currentColor" stroke-width="2" \
@@ -61,5 +68,7 @@ extension HTML {
             .map { $0.offset.isMultiple(of: 2) ? "\(String($0.element))" : "<code>\(String($0.element))</code>" }
     }
 
-    private static func width(_ fraction: Double) -> String { "\((min(1, max(0, fraction)) * 1000).rounded() / 10)" }
+    private static func width(_ fraction: Double) -> String {
+        "\((min(1, max(0, fraction)) * 1000).rounded() / 10)"
+    }
 }

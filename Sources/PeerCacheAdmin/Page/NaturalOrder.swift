@@ -8,5 +8,7 @@ struct NaturalOrder: Comparable {
         padded = name.replacing(/[0-9]+/) { String(repeating: "0", count: max(0, 20 - $0.output.count)) + $0.output }
     }
 
-    static func < (left: NaturalOrder, right: NaturalOrder) -> Bool { (left.padded, left.name) < (right.padded, right.name) }
+    static func < (left: NaturalOrder, right: NaturalOrder) -> Bool {
+        (left.padded, left.name) < (right.padded, right.name)
+    }
 }

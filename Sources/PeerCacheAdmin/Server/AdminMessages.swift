@@ -29,7 +29,8 @@ struct AdminRequest: Sendable {
 
     /// Decodes percent-encoded text. Returns nil if the result is not valid UTF-8.
     static func decoded(_ text: some Collection<UInt8>, plusIsSpace: Bool = false) -> String? {
-        var bytes: [UInt8] = [], rest = text[...]
+        var bytes: [UInt8] = []
+        var rest = text[...]
         while let byte = rest.popFirst() {
             let digits = rest.prefix(2)
             if byte == UInt8(ascii: "%"), digits.count == 2, let value = UInt8(String(decoding: digits, as: UTF8.self), radix: 16) {

@@ -22,6 +22,7 @@ package final class AdminServer: Sendable {
         var responding: Set<ObjectIdentifier> = []
         var isStopped = false
     }
+
     private let state = Lock(State())
     private let router: AdminRouter
     /// The tasks that answer requests. They are separate from the peer's tasks, so that probes are answered even if the peer is overloaded.
@@ -61,14 +62,18 @@ package final class AdminServer: Sendable {
             state.listener = listener
             return state.isStopped
         }
-        if isStopped { listener.close(promise: nil) }
+        if isStopped {
+            listener.close(promise: nil)
+        }
     }
 
     /// Registers a connection. If the connection limit is reached, the oldest connection that is not waiting for a response is closed.
     /// Health probes are not affected, because they send their request immediately and disconnect after the response.
     private func admit(_ channel: any Channel) -> Bool {
         let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
-            guard !state.isStopped else { return (false, nil) }
+            guard !state.isStopped else {
+                return (false, nil)
+            }
             var displaced: (any Channel)?
             if state.connections.count >= Self.connectionsMax {
                 guard let index = state.connections.firstIndex(where: { !state.responding.contains(ObjectIdentifier($0)) }) else {
@@ -80,7 +85,9 @@ package final class AdminServer: Sendable {
             return (true, displaced)
         }
         displaced?.close(promise: nil)
-        if isAdmitted { channel.closeFuture.whenComplete { _ in self.removeConnection(channel) } }
+        if isAdmitted {
+            channel.closeFuture.whenComplete { _ in self.removeConnection(channel) }
+        }
         return isAdmitted
     }
 
@@ -97,11 +104,15 @@ package final class AdminServer: Sendable {
         state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.
         let started = tasks.start { [router] in send(await router.respond(request)) }
-        if started == nil { send(.text(.serviceUnavailable, "Too many requests are in progress.")) }
+        if started == nil {
+            send(.text(.serviceUnavailable, "Too many requests are in progress."))
+        }
     }
 
     /// Records that the entire response has been written to the socket.
-    fileprivate func responseWasSent(to channel: any Channel) { state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) } }
+    fileprivate func responseWasSent(to channel: any Channel) {
+        state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) }
+    }
 
     /// Closes the listener and all connections. Once this returns, another server can bind to the port.
     package func stop() async {
@@ -110,8 +121,12 @@ package final class AdminServer: Sendable {
             return (state.listener.take(), state.connections)
         }
         tasks.stop()
-        for connection in connections { connection.close(promise: nil) }
-        if let listener { _ = await listener.eventLoop.perform { listener.close(promise: nil) } }
+        for connection in connections {
+            connection.close(promise: nil)
+        }
+        if let listener {
+            _ = await listener.eventLoop.perform { listener.close(promise: nil) }
+        }
     }
 }
 
@@ -124,8 +139,12 @@ private final class RequestLimit: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let wasOverLimit = bytes > AdminServer.requestBytesMax
         bytes += unwrapInboundIn(data).readableBytes
-        if wasOverLimit { return }
-        if bytes > AdminServer.requestBytesMax { return context.fireErrorCaught(RequestTooLong()) }
+        if wasOverLimit {
+            return
+        }
+        if bytes > AdminServer.requestBytesMax {
+            return context.fireErrorCaught(RequestTooLong())
+        }
         context.fireChannelRead(data)
     }
 }
@@ -143,9 +162,13 @@ private final class AdminHandler: ChannelInboundHandler {
     private var isRequestComplete = false
     private var timeout: Scheduled<Void>?
 
-    init(server: AdminServer) { self.server = server }
+    init(server: AdminServer) {
+        self.server = server
+    }
 
-    func handlerAdded(context: ChannelHandlerContext) { scheduleTimeout(context, AdminServer.requestTimeout) }
+    func handlerAdded(context: ChannelHandlerContext) {
+        scheduleTimeout(context, AdminServer.requestTimeout)
+    }
 
     private func scheduleTimeout(_ context: ChannelHandlerContext, _ time: TimeAmount) {
         timeout?.cancel()
@@ -159,10 +182,16 @@ private final class AdminHandler: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isRequestComplete { return }
+        if isRequestComplete {
+            return
+        }
         switch unwrapInboundIn(data) {
-        case .head(let head): if self.head == nil { self.head = head }
-        case .body(let bytes): body.append(contentsOf: bytes.readableBytesView)
+        case .head(let head):
+            if self.head == nil {
+                self.head = head
+            }
+        case .body(let bytes):
+            body.append(contentsOf: bytes.readableBytesView)
         case .end:
             guard let head else { return }
             isRequestComplete = true
@@ -179,12 +208,15 @@ private final class AdminHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard !isRequestComplete, error is RequestTooLong || error is HTTPParserError else { return context.close(promise: nil) }
+        guard !isRequestComplete, error is RequestTooLong || error is HTTPParserError else {
+            return context.close(promise: nil)
+        }
         isRequestComplete = true
         let isTooLong = error is RequestTooLong
         let response = AdminResponse.text(
             isTooLong ? .payloadTooLarge : .badRequest,
-            isTooLong ? "The request exceeds \(AdminServer.requestBytesMax) bytes." : "Malformed HTTP request.")
+            isTooLong ? "The request exceeds \(AdminServer.requestBytesMax) bytes." : "Malformed HTTP request."
+        )
         write(response, isHead: false, context)
     }
 
@@ -198,7 +230,9 @@ private final class AdminHandler: ChannelInboundHandler {
         headers.add(name: "X-Content-Type-Options", value: "nosniff")
         headers.add(name: "Connection", value: "close")
         context.write(wrapOutboundOut(.head(HTTPResponseHead(version: .http1_1, status: response.status, headers: headers))), promise: nil)
-        if !isHead { context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil) }
+        if !isHead {
+            context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil)
+        }
         // Close only our output and let the client close the connection. A full close could make a client that is still sending its request
         // lose the response.
         context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [server, channel = context.channel] _ in

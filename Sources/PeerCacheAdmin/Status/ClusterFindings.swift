@@ -4,9 +4,16 @@ internal import PeerCacheMembership
 package struct Finding: Sendable, Hashable {
     /// The severity. `advice` is not urgent, `moving` resolves by itself, and `wrong` needs an operator.
     enum Level: Int, Comparable, Sendable {
-        case good, advice, moving, wrong
-        static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
+        case good
+        case advice
+        case moving
+        case wrong
+
+        static func < (left: Level, right: Level) -> Bool {
+            left.rawValue < right.rawValue
+        }
     }
+
     var level: Level
     package var title: String
     package var detail: String
@@ -15,7 +22,9 @@ package struct Finding: Sendable, Hashable {
     /// The kind of advice, which users can silence. This is nil if the finding is not advice.
     package var advice: AdviceKind?
 
-    static func good(_ title: String, _ detail: String) -> Finding { Finding(level: .good, title: title, detail: detail, remedy: "") }
+    static func good(_ title: String, _ detail: String) -> Finding {
+        Finding(level: .good, title: title, detail: detail, remedy: "")
+    }
 
     static func moving(_ title: String, _ detail: String, remedy: String = "Nothing to do.") -> Finding {
         Finding(level: .moving, title: title, detail: detail, remedy: remedy)
@@ -40,9 +49,12 @@ extension ClusterStatus {
 
     /// All findings, starting with those that need an operator. A healthy cluster gets a single `good` finding in addition to any advice.
     var findings: [Finding] {
-        let found = membershipFindings + operationalFindings + cacheFindings(of: caches), wrong = found.filter { $0.level == .wrong }
+        let found = membershipFindings + operationalFindings + cacheFindings(of: caches)
+        let wrong = found.filter { $0.level == .wrong }
         let advice = advice(without: silenced)
-        if !found.isEmpty { return wrong + found.filter { $0.level != .wrong } + advice }
+        if !found.isEmpty {
+            return wrong + found.filter { $0.level != .wrong } + advice
+        }
         let count = present.count
         guard count > 1 else {
             return advice + [.good("The only peer is healthy", "No other peers are known, so this peer owns all keys.")]
@@ -57,8 +69,11 @@ extension ClusterStatus {
         if mayBePartitioned {
             found.append(
                 .wrong(
-                    "This peer may be partitioned", "It lost contact with most other peers at once.",
-                    remedy: "Open the admin page of a peer on another host. If that peer sees the others, check this host's network."))
+                    "This peer may be partitioned",
+                    "It lost contact with most other peers at once.",
+                    remedy: "Open the admin page of a peer on another host. If that peer sees the others, check this host's network."
+                )
+            )
         }
         let digests = Dictionary(grouping: reported, by: \.digest)
         if digests.count > 1 {
@@ -69,16 +84,23 @@ extension ClusterStatus {
                     ? .wrong(
                         "The cluster is partitioned",
                         "Groups of \(sizes) peers have different member lists, so some keys have more than one owner.",
-                        remedy: "Check that all peers can reach each other at their advertised addresses.")
-                    : .moving("The member list is changing", "Groups of \(sizes) peers should converge shortly."))
+                        remedy: "Check that all peers can reach each other at their advertised addresses."
+                    )
+                    : .moving("The member list is changing", "Groups of \(sizes) peers should converge shortly.")
+            )
         }
-        if !unreplacedDead.isEmpty { found.append(deaths(of: unreplacedDead)) }
-        let suspects = members.filter { $0.status == .suspect }, leaving = members.filter { $0.status == .leaving }
+        if !unreplacedDead.isEmpty {
+            found.append(deaths(of: unreplacedDead))
+        }
+        let suspects = members.filter { $0.status == .suspect }
+        let leaving = members.filter { $0.status == .leaving }
         if !suspects.isEmpty {
             found.append(
                 .moving(
                     Self.title(suspects, "is not responding", "peers are not responding"),
-                    Self.list(suspects.map(\.title)) + " will be declared dead in a few seconds if there is no response."))
+                    Self.list(suspects.map(\.title)) + " will be declared dead in a few seconds if there is no response."
+                )
+            )
         }
         if !leaving.isEmpty {
             found.append(
@@ -86,13 +108,16 @@ extension ClusterStatus {
                     Self.title(leaving, "is leaving", "peers are leaving"),
                     leaving.count == 1
                         ? "It is handing off its keys to other peers."
-                        : "These peers are handing off their keys: \(Self.list(leaving.map(\.title)))."))
+                        : "These peers are handing off their keys: \(Self.list(leaving.map(\.title)))."
+                )
+            )
         }
         return found
     }
 
     private func deaths(of dead: [Member]) -> Finding {
-        let title = Self.title(dead, "died", "peers died"), pronoun = dead.count == 1 ? "it" : "them"
+        let title = Self.title(dead, "died", "peers died")
+        let pronoun = dead.count == 1 ? "it" : "them"
         let causes = dead.map { member in
             let cause = "\(member.cause.map { "\($0)" } ?? "dead"), \(NumberFormat.span(seconds: member.secondsSinceDeparture ?? 0)) ago"
             return dead.count == 1 ? cause.prefix(1).uppercased() + cause.dropFirst() : "\(member.title) (\(cause))"
@@ -110,7 +135,8 @@ extension ClusterStatus {
         let notReady = present.filter { member in member.status != .leaving && member.reported.map { !$0.reasons.isEmpty } == true }
         // A rejected peer knows no other members, so it is the only peer in the list. `CachePeer.readiness` produces this reason.
         if let reason = notReady.first?.reported?.reasons.first(where: { $0.contains(" cannot be joined: ") }) {
-            let title = "\(notReady[0].title) cannot join the cluster", detail = "\(reason.prefix(1).uppercased())\(reason.dropFirst())."
+            let title = "\(notReady[0].title) cannot join the cluster"
+            let detail = "\(reason.prefix(1).uppercased())\(reason.dropFirst())."
             found.append(.wrong(title, detail, remedy: "Fix the cause, and restart any peer whose settings you change."))
         } else if !notReady.isEmpty {
             let slots = notReady.reduce(0) { $0 + ($1.reported?.unsettled ?? 0) }
@@ -120,10 +146,14 @@ extension ClusterStatus {
                     Self.title(notReady, "is not ready", "peers are not ready"),
                     Self.list(reasons)
                         + (slots > 0 && notReady.count > 1 ? ". Rebalancing: \(NumberFormat.count(slots)) slots remaining." : "."),
-                    remedy: "Nothing to do, unless it lasts for minutes."))
+                    remedy: "Nothing to do, unless it lasts for minutes."
+                )
+            )
         }
         let regions = Dictionary(
-            grouping: reported.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 }, by: \.name)
+            grouping: reported.flatMap { $0.regions ?? [] }.filter { !$0.isReached || $0.behindMilliseconds > 10_000 },
+            by: \.name
+        )
         for (name, reports) in regions.sorted(by: { $0.key < $1.key }) {
             let seconds = Int((reports.map(\.behindMilliseconds).max() ?? 0) / 1_000)
             let title = "Invalidations to region \(name) are delayed"
@@ -133,7 +163,8 @@ extension ClusterStatus {
                 : "The region is unreachable."
             found.append(
                 seconds < Self.restartSeconds
-                    ? .moving(title, detail) : .wrong(title, detail, remedy: "Check that the peers of both regions can reach each other."))
+                    ? .moving(title, detail) : .wrong(title, detail, remedy: "Check that the peers of both regions can reach each other.")
+            )
         }
         let unconfirmed = reported.reduce(0) { $0 + ($1.unconfirmedRemovals ?? 0) }
         if unconfirmed > 0 {
@@ -141,7 +172,9 @@ extension ClusterStatus {
                 .moving(
                     "\(NumberFormat.count(unconfirmed)) invalidations are unacknowledged",
                     "Some peers may still return stale values. The invalidations are retried until the owners acknowledge them.",
-                    remedy: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."))
+                    remedy: "Nothing to do, unless it lasts for minutes. In that case, check that the peers can reach each other."
+                )
+            )
         }
         let slow = present.filter { ($0.reported?.loopDelay ?? 0) > Self.loopDelayMax }
         if !slow.isEmpty {
@@ -149,14 +182,19 @@ extension ClusterStatus {
                 .wrong(
                     Self.title(slow, "is slow to respond", "peers are slow to respond"),
                     "The event loops are blocked or the CPU is saturated on \(Self.list(slow.map(\.title))).",
-                    remedy: "Check for blocking calls and CPU limits."))
+                    remedy: "Check for blocking calls and CPU limits."
+                )
+            )
         }
         let refusing = redisPorts.filter { $0.stats.refusedConnections > 0 }
         if !refusing.isEmpty {
             found.append(
                 .wrong(
-                    "Redis clients are being refused", "The connection limit was reached on \(Self.list(refusing.map(\.title))).",
-                    remedy: "Use smaller connection pools in the clients, or spread the clients over more peers."))
+                    "Redis clients are being refused",
+                    "The connection limit was reached on \(Self.list(refusing.map(\.title))).",
+                    remedy: "Use smaller connection pools in the clients, or spread the clients over more peers."
+                )
+            )
         }
         let unreported = present.filter { $0.reported == nil && $0.status == .alive }
         if !unreported.isEmpty {
@@ -164,7 +202,9 @@ extension ClusterStatus {
                 .moving(
                     Self.title(unreported, "did not report its status", "peers did not report their status"),
                     "The status request got no response from \(Self.list(unreported.map(\.title))).",
-                    remedy: "Nothing to do, unless it lasts for minutes."))
+                    remedy: "Nothing to do, unless it lasts for minutes."
+                )
+            )
         }
         return found
     }
@@ -179,7 +219,9 @@ extension ClusterStatus {
                     "\(cache.name) is losing values because memory is full",
                     "\(NumberFormat.count(cache.evictions)) entries per second are evicted, and no loader restores them. If they are sessions, "
                         + "users are logged out.",
-                    remedy: "Increase \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."))
+                    remedy: "Increase \(memorySetting)\(hasOnlyRedisPeers ? "" : ", or give the caches that fill it a `memoryMax`")."
+                )
+            )
         }
         for cache in caches where cache.audit.stale > 0 {
             let audit = cache.audit
@@ -189,10 +231,13 @@ extension ClusterStatus {
                     "In the last hour, \(audit.stale) of \(audit.checked) checked values differed from the source; the oldest had been cached "
                         + "for \(NumberFormat.span(seconds: audit.oldestSeconds)).",
                     remedy: "Find the code that changes this data without invalidating it. The peers' logs name the keys that were removed."
-                ))
+                )
+            )
         }
         let evicting = caches.filter { $0.evictions > 0 && !$0.hasLoader && $0.isIrreplaceable != true }
-        if !evicting.isEmpty { found.append(evictions(from: evicting)) }
+        if !evicting.isEmpty {
+            found.append(evictions(from: evicting))
+        }
         found += failures(of: caches.filter { $0.loads > 0 && $0.loadErrors / $0.loads > 0.05 })
         let refused = caches.filter { $0.refused > 0 }
         if !refused.isEmpty {
@@ -200,7 +245,9 @@ extension ClusterStatus {
                 .wrong(
                     "Reads are being rejected",
                     "Too many loaders are running, or too many callers are waiting for one load: \(Self.list(refused.map(\.name))).",
-                    remedy: "Find out why the data source is slow."))
+                    remedy: "Find out why the data source is slow."
+                )
+            )
         }
         let totalBytes = caches.reduce(0) { $0 + $1.bytes }
         for cache in caches
@@ -212,7 +259,9 @@ extension ClusterStatus {
                         + "values are read again, and other entries are evicted to make room for them.",
                     remedy: hasOnlyRedisPeers
                         ? "Give its keys a short expiry, and avoid unique parts in keys."
-                        : "Give it a `memoryMax`, and avoid unique parts in keys."))
+                        : "Give it a `memoryMax`, and avoid unique parts in keys."
+                )
+            )
         }
         return found
     }
@@ -237,7 +286,9 @@ extension ClusterStatus {
     private func failures(of caches: [CacheTotals]) -> [Finding] {
         let causes = Dictionary(grouping: caches) { $0.failure?.text.filter { !$0.isNumber } ?? "" }
         return causes.values.sorted { ($1.count, $0[0].name) < ($0.count, $1[0].name) }.map { caches in
-            let totals = Self.totals(caches), failures = caches.compactMap(\.failure), stale = failures.map(\.staleSeconds).min() ?? 0
+            let totals = Self.totals(caches)
+            let failures = caches.compactMap(\.failure)
+            let stale = failures.map(\.staleSeconds).min() ?? 0
             var detail = caches.count == 1 ? "" : Self.list(caches.map(\.name)) + ": "
             detail += "\(NumberFormat.percent(totals.loadErrors, of: totals.loads)) of the last minute's loader calls threw"
             if let text = failures.first?.text {
@@ -247,8 +298,10 @@ extension ClusterStatus {
                 stale > 0 && failures.count == caches.count
                 ? ". Stale values can be served for another \(NumberFormat.span(seconds: stale))." : ". Reads fail on a cache miss."
             return .wrong(
-                caches.count == 1 ? "Loads are failing in \(caches[0].name)" : "Loads are failing in \(caches.count) caches", detail,
-                remedy: "Check the data source.")
+                caches.count == 1 ? "Loads are failing in \(caches[0].name)" : "Loads are failing in \(caches.count) caches",
+                detail,
+                remedy: "Check the data source."
+            )
         }
     }
 

@@ -18,16 +18,32 @@ package struct ClusterStatus: Sendable {
         package var reported: PeerStatus?
 
         package init(
-            id: String, name: String, address: String, zone: String, status: MemberStatus, cause: DeathCause? = nil,
-            secondsSinceDeparture: Int? = nil, uptimeSeconds: Int? = nil, ownedSlots: Int, reported: PeerStatus? = nil
+            id: String,
+            name: String,
+            address: String,
+            zone: String,
+            status: MemberStatus,
+            cause: DeathCause? = nil,
+            secondsSinceDeparture: Int? = nil,
+            uptimeSeconds: Int? = nil,
+            ownedSlots: Int,
+            reported: PeerStatus? = nil
         ) {
-            (self.id, self.name, self.address, self.zone, self.status, self.cause) = (id, name, address, zone, status, cause)
-            (self.secondsSinceDeparture, self.uptimeSeconds) = (secondsSinceDeparture, uptimeSeconds)
-            (self.ownedSlots, self.reported) = (ownedSlots, reported)
+            self.id = id
+            self.name = name
+            self.address = address
+            self.zone = zone
+            self.status = status
+            self.cause = cause
+            self.secondsSinceDeparture = secondsSinceDeparture
+            self.uptimeSeconds = uptimeSeconds
+            self.ownedSlots = ownedSlots
+            self.reported = reported
         }
 
         var title: String { name.isEmpty ? address : name }
     }
+
     package var cluster: String
     /// The ID of the peer that serves the page.
     package var me: String
@@ -42,11 +58,21 @@ package struct ClusterStatus: Sendable {
     package var observerRedisClients: PeerStatus.RedisClients?
 
     package init(
-        cluster: String, me: String, isObserver: Bool = false, members: [Member], silenced: Set<AdviceKind> = [],
-        memorySetting: String = "`memory`", observerRedisClients: PeerStatus.RedisClients? = nil
+        cluster: String,
+        me: String,
+        isObserver: Bool = false,
+        members: [Member],
+        silenced: Set<AdviceKind> = [],
+        memorySetting: String = "`memory`",
+        observerRedisClients: PeerStatus.RedisClients? = nil
     ) {
-        (self.cluster, self.me, self.isObserver, self.members, self.silenced) = (cluster, me, isObserver, members, silenced)
-        (self.memorySetting, self.observerRedisClients) = (memorySetting, observerRedisClients)
+        self.cluster = cluster
+        self.me = me
+        self.isObserver = isObserver
+        self.members = members
+        self.silenced = silenced
+        self.memorySetting = memorySetting
+        self.observerRedisClients = observerRedisClients
     }
 
     package static let departedSecondsMax = 600
@@ -65,7 +91,9 @@ package struct ClusterStatus: Sendable {
 
     /// Whether this peer has lost contact with more than half of the members. Suspects and unreplaced dead members count as lost.
     var mayBePartitioned: Bool {
-        let lost = unreplacedDead.count, missing = lost + present.count { $0.status == .suspect }, total = lost + present.count
+        let lost = unreplacedDead.count
+        let missing = lost + present.count { $0.status == .suspect }
+        let total = lost + present.count
         return total > 2 && missing * 2 > total
     }
 }
@@ -117,8 +145,12 @@ struct CacheTotals: Sendable {
         loadErrors += Double(cache.loadErrors) / window
         refused += Double(cache.refused) / window
         writes += Double(cache.writes) / window
-        for (index, count) in cache.reads.enumerated() where index < readHistogram.count { readHistogram[index] &+= count }
-        for (index, count) in cache.loaders.enumerated() where index < loadHistogram.count { loadHistogram[index] &+= count }
+        for (index, count) in cache.reads.enumerated() where index < readHistogram.count {
+            readHistogram[index] &+= count
+        }
+        for (index, count) in cache.loaders.enumerated() where index < loadHistogram.count {
+            loadHistogram[index] &+= count
+        }
         entries += cache.entries
         bytes += cache.bytes
         evictions += Double(cache.evictions ?? 0) / window
@@ -128,18 +160,24 @@ struct CacheTotals: Sendable {
                 readSeconds: (costs?.readSeconds ?? 0) + reported.readSeconds / window,
                 loadSeconds: (costs?.loadSeconds ?? 0) + reported.loadSeconds / window,
                 isUseless: reported.isUseless.map { $0 && costs?.isUseless != false } ?? costs?.isUseless,
-                softMilliseconds: reported.softMilliseconds ?? costs?.softMilliseconds)
+                softMilliseconds: reported.softMilliseconds ?? costs?.softMilliseconds
+            )
         }
         if let reported = cache.audit {
-            (audit.checked, audit.stale) = (audit.checked + reported.checked, audit.stale + reported.stale)
+            audit.checked = audit.checked + reported.checked
+            audit.stale = audit.stale + reported.stale
             audit.oldestSeconds = max(audit.oldestSeconds, reported.oldestSeconds)
         }
-        if let reported = cache.isIrreplaceable { isIrreplaceable = reported && isIrreplaceable != false }
+        if let reported = cache.isIrreplaceable {
+            isIrreplaceable = reported && isIrreplaceable != false
+        }
         if let reported = cache.failure {
             let known = failure ?? reported
             failure = PeerStatus.LoadFailure(
-                text: known.text, seconds: max(known.seconds, reported.seconds),
-                staleSeconds: min(known.staleSeconds, reported.staleSeconds))
+                text: known.text,
+                seconds: max(known.seconds, reported.seconds),
+                staleSeconds: min(known.staleSeconds, reported.staleSeconds)
+            )
         }
     }
 }
@@ -160,11 +198,15 @@ extension ClusterStatus {
 
     /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads or no peer has estimates.
     var hitRatios: HitRatios? {
-        let totals = Self.totals(caches), reports = reported.filter { $0.hitsLostByHalf != nil }
+        let totals = Self.totals(caches)
+        let reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
         return HitRatios(
-            reads: totals.readCount, hits: totals.hits, lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
-            gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) })
+            reads: totals.readCount,
+            hits: totals.hits,
+            lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
+            gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) }
+        )
     }
 
     static func totals(_ caches: [CacheTotals]) -> CacheTotals {
@@ -191,7 +233,9 @@ extension ClusterStatus {
     var withoutSecretKeys: ClusterStatus {
         let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
         var status = self
-        for index in members.indices { status.members[index].reported?.hotKeys.removeAll { secret.contains($0.cache) } }
+        for index in members.indices {
+            status.members[index].reported?.hotKeys.removeAll { secret.contains($0.cache) }
+        }
         return status
     }
 
@@ -215,8 +259,12 @@ extension ClusterStatus {
     func trend(_ path: KeyPath<PeerStatus, [UInt64]>) -> [UInt64] {
         var sums: [UInt64] = []
         for trend in reported.map({ $0[keyPath: path] }) {
-            while sums.count < trend.count { sums.insert(0, at: 0) }
-            for (index, value) in trend.enumerated() { sums[sums.count - trend.count + index] &+= value }
+            while sums.count < trend.count {
+                sums.insert(0, at: 0)
+            }
+            for (index, value) in trend.enumerated() {
+                sums[sums.count - trend.count + index] &+= value
+            }
         }
         return sums
     }

@@ -52,22 +52,79 @@ package struct PeerStatus: Codable, Sendable {
     package var redisClients: RedisClients?
 
     package init(
-        id: String, name: String, zone: String, address: String, seconds: Int, reasons: [String], digest: String, digestSeconds: Int,
-        ownedSlots: Int, unsettled: Int, owed: Int, dirty: Int, silent: Int, storeBytes: Int, storeLimit: Int, entries: Int,
-        nearEntries: Int, connections: Int, plainConnections: Int? = nil, loadersRunning: Int, regions: [Region]? = nil,
-        residentBytes: Int? = nil, window: Double, processor: Double? = nil, loopDelay: Double? = nil, evictions: UInt64, caches: [Cache],
-        cachesLeftOut: Int, hotKeys: [HotKey], readTrend: [UInt64], loadTrend: [UInt64], hitsLostByHalf: Double? = nil,
-        hitsGainedByDouble: Double? = nil, unconfirmedRemovals: Int? = nil, settings: Settings? = nil, redisClients: RedisClients? = nil
+        id: String,
+        name: String,
+        zone: String,
+        address: String,
+        seconds: Int,
+        reasons: [String],
+        digest: String,
+        digestSeconds: Int,
+        ownedSlots: Int,
+        unsettled: Int,
+        owed: Int,
+        dirty: Int,
+        silent: Int,
+        storeBytes: Int,
+        storeLimit: Int,
+        entries: Int,
+        nearEntries: Int,
+        connections: Int,
+        plainConnections: Int? = nil,
+        loadersRunning: Int,
+        regions: [Region]? = nil,
+        residentBytes: Int? = nil,
+        window: Double,
+        processor: Double? = nil,
+        loopDelay: Double? = nil,
+        evictions: UInt64,
+        caches: [Cache],
+        cachesLeftOut: Int,
+        hotKeys: [HotKey],
+        readTrend: [UInt64],
+        loadTrend: [UInt64],
+        hitsLostByHalf: Double? = nil,
+        hitsGainedByDouble: Double? = nil,
+        unconfirmedRemovals: Int? = nil,
+        settings: Settings? = nil,
+        redisClients: RedisClients? = nil
     ) {
-        (self.id, self.name, self.zone, self.address, self.seconds, self.reasons) = (id, name, zone, address, seconds, reasons)
-        (self.digest, self.digestSeconds, self.ownedSlots, self.unsettled, self.owed) = (digest, digestSeconds, ownedSlots, unsettled, owed)
-        (self.dirty, self.silent, self.storeBytes, self.storeLimit, self.entries) = (dirty, silent, storeBytes, storeLimit, entries)
-        (self.nearEntries, self.connections, self.plainConnections) = (nearEntries, connections, plainConnections)
-        (self.loadersRunning, self.regions, self.residentBytes, self.window) = (loadersRunning, regions, residentBytes, window)
-        (self.processor, self.loopDelay, self.evictions, self.caches) = (processor, loopDelay, evictions, caches)
-        (self.cachesLeftOut, self.hotKeys, self.readTrend, self.loadTrend) = (cachesLeftOut, hotKeys, readTrend, loadTrend)
-        (self.hitsLostByHalf, self.hitsGainedByDouble, self.unconfirmedRemovals) = (hitsLostByHalf, hitsGainedByDouble, unconfirmedRemovals)
-        (self.settings, self.redisClients) = (settings, redisClients)
+        self.id = id
+        self.name = name
+        self.zone = zone
+        self.address = address
+        self.seconds = seconds
+        self.reasons = reasons
+        self.digest = digest
+        self.digestSeconds = digestSeconds
+        self.ownedSlots = ownedSlots
+        self.unsettled = unsettled
+        self.owed = owed
+        self.dirty = dirty
+        self.silent = silent
+        self.storeBytes = storeBytes
+        self.storeLimit = storeLimit
+        self.entries = entries
+        self.nearEntries = nearEntries
+        self.connections = connections
+        self.plainConnections = plainConnections
+        self.loadersRunning = loadersRunning
+        self.regions = regions
+        self.residentBytes = residentBytes
+        self.window = window
+        self.processor = processor
+        self.loopDelay = loopDelay
+        self.evictions = evictions
+        self.caches = caches
+        self.cachesLeftOut = cachesLeftOut
+        self.hotKeys = hotKeys
+        self.readTrend = readTrend
+        self.loadTrend = loadTrend
+        self.hitsLostByHalf = hitsLostByHalf
+        self.hitsGainedByDouble = hitsGainedByDouble
+        self.unconfirmedRemovals = unconfirmedRemovals
+        self.settings = settings
+        self.redisClients = redisClients
     }
 
     /// One cache's activity on this peer in the last minute, and its current size.
@@ -100,15 +157,48 @@ package struct PeerStatus: Codable, Sendable {
         package var audit: Audit?
 
         package init(
-            name: String, isStrict: Bool, copies: Int, near: UInt64, own: UInt64, peer: UInt64, misses: UInt64, loads: UInt64,
-            loadErrors: UInt64, refused: UInt64, writes: UInt64, reads: [UInt64], loaders: [UInt64], entries: Int, bytes: Int,
-            evictions: UInt64? = nil, isIrreplaceable: Bool? = nil, keysAreSecret: Bool? = nil, failure: LoadFailure? = nil,
-            costs: Costs? = nil, hasLoader: Bool? = nil
+            name: String,
+            isStrict: Bool,
+            copies: Int,
+            near: UInt64,
+            own: UInt64,
+            peer: UInt64,
+            misses: UInt64,
+            loads: UInt64,
+            loadErrors: UInt64,
+            refused: UInt64,
+            writes: UInt64,
+            reads: [UInt64],
+            loaders: [UInt64],
+            entries: Int,
+            bytes: Int,
+            evictions: UInt64? = nil,
+            isIrreplaceable: Bool? = nil,
+            keysAreSecret: Bool? = nil,
+            failure: LoadFailure? = nil,
+            costs: Costs? = nil,
+            hasLoader: Bool? = nil
         ) {
-            (self.name, self.isStrict, self.copies, self.near, self.own, self.peer) = (name, isStrict, copies, near, own, peer)
-            (self.misses, self.loads, self.loadErrors, self.refused, self.writes) = (misses, loads, loadErrors, refused, writes)
-            (self.reads, self.loaders, self.entries, self.bytes, self.evictions) = (reads, loaders, entries, bytes, evictions)
-            (self.isIrreplaceable, self.keysAreSecret, self.failure, self.costs) = (isIrreplaceable, keysAreSecret, failure, costs)
+            self.name = name
+            self.isStrict = isStrict
+            self.copies = copies
+            self.near = near
+            self.own = own
+            self.peer = peer
+            self.misses = misses
+            self.loads = loads
+            self.loadErrors = loadErrors
+            self.refused = refused
+            self.writes = writes
+            self.reads = reads
+            self.loaders = loaders
+            self.entries = entries
+            self.bytes = bytes
+            self.evictions = evictions
+            self.isIrreplaceable = isIrreplaceable
+            self.keysAreSecret = keysAreSecret
+            self.failure = failure
+            self.costs = costs
             self.hasLoader = hasLoader
         }
     }
@@ -121,7 +211,9 @@ package struct PeerStatus: Codable, Sendable {
         package var oldestSeconds: Int
 
         package init(checked: Int, stale: Int, oldestSeconds: Int) {
-            (self.checked, self.stale, self.oldestSeconds) = (checked, stale, oldestSeconds)
+            self.checked = checked
+            self.stale = stale
+            self.oldestSeconds = oldestSeconds
         }
     }
 
@@ -135,7 +227,9 @@ package struct PeerStatus: Codable, Sendable {
         package var staleSeconds: Int
 
         package init(text: String, seconds: Int, staleSeconds: Int) {
-            (self.text, self.seconds, self.staleSeconds) = (text, seconds, staleSeconds)
+            self.text = text
+            self.seconds = seconds
+            self.staleSeconds = staleSeconds
         }
 
         package static let textMax = 200
@@ -149,7 +243,10 @@ package struct PeerStatus: Codable, Sendable {
         package var keysWaiting: Int
 
         package init(name: String, isReached: Bool, behindMilliseconds: Int64, keysWaiting: Int) {
-            (self.name, self.isReached, self.behindMilliseconds, self.keysWaiting) = (name, isReached, behindMilliseconds, keysWaiting)
+            self.name = name
+            self.isReached = isReached
+            self.behindMilliseconds = behindMilliseconds
+            self.keysWaiting = keysWaiting
         }
     }
 
@@ -162,15 +259,20 @@ package struct PeerStatus: Codable, Sendable {
         package var refusedConnections = 0
 
         package init(clients: Int = 0, clientsMax: Int = 0, commandsPerSecond: Double = 0.0, refusedConnections: Int = 0) {
-            (self.clients, self.clientsMax, self.commandsPerSecond) = (clients, clientsMax, commandsPerSecond)
+            self.clients = clients
+            self.clientsMax = clientsMax
+            self.commandsPerSecond = commandsPerSecond
             self.refusedConnections = refusedConnections
         }
 
         /// A copy with clamped values, so that summing other peers' reports cannot overflow.
         var bounded: RedisClients {
             RedisClients(
-                clients: PeerStatus.bounded(clients), clientsMax: PeerStatus.bounded(clientsMax),
-                commandsPerSecond: min(max(0, commandsPerSecond), 1e12), refusedConnections: PeerStatus.bounded(refusedConnections))
+                clients: PeerStatus.bounded(clients),
+                clientsMax: PeerStatus.bounded(clientsMax),
+                commandsPerSecond: min(max(0, commandsPerSecond), 1e12),
+                refusedConnections: PeerStatus.bounded(refusedConnections)
+            )
         }
     }
 
@@ -184,7 +286,10 @@ package struct PeerStatus: Codable, Sendable {
         package var readsPerSecond: Double
 
         package init(cache: String, key: String, share: Double, readsPerSecond: Double) {
-            (self.cache, self.key, self.share, self.readsPerSecond) = (cache, key, share, readsPerSecond)
+            self.cache = cache
+            self.key = key
+            self.share = share
+            self.readsPerSecond = readsPerSecond
         }
     }
 }
@@ -202,7 +307,9 @@ extension PeerStatus {
         for path in [
             \.seconds, \.digestSeconds, \.ownedSlots, \.unsettled, \.owed, \.dirty, \.silent, \.storeBytes, \.storeLimit, \.entries,
             \.nearEntries, \.connections, \.loadersRunning, \.cachesLeftOut,
-        ] as [WritableKeyPath<PeerStatus, Int>] { status[keyPath: path] = Self.bounded(status[keyPath: path]) }
+        ] as [WritableKeyPath<PeerStatus, Int>] {
+            status[keyPath: path] = Self.bounded(status[keyPath: path])
+        }
         status.plainConnections = plainConnections.map(Self.bounded)
         status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
         status.window = max(1, window)
@@ -217,10 +324,13 @@ extension PeerStatus {
             var cache = cache
             for path in [
                 \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes,
-            ] as [WritableKeyPath<Cache, UInt64>] { cache[keyPath: path] = Self.bounded(cache[keyPath: path]) }
+            ] as [WritableKeyPath<Cache, UInt64>] {
+                cache[keyPath: path] = Self.bounded(cache[keyPath: path])
+            }
             cache.reads = cache.reads.map(Self.bounded)
             cache.loaders = cache.loaders.map(Self.bounded)
-            (cache.entries, cache.bytes) = (Self.bounded(cache.entries), Self.bounded(cache.bytes))
+            cache.entries = Self.bounded(cache.entries)
+            cache.bytes = Self.bounded(cache.bytes)
             cache.evictions = cache.evictions.map(Self.bounded)
             cache.costs = cache.costs.map { $0.bounded }
             cache.audit = cache.audit.map {
@@ -228,13 +338,17 @@ extension PeerStatus {
             }
             cache.failure = cache.failure.map {
                 LoadFailure(
-                    text: String($0.text.prefix(LoadFailure.textMax)), seconds: Self.bounded($0.seconds),
-                    staleSeconds: Self.bounded($0.staleSeconds))
+                    text: String($0.text.prefix(LoadFailure.textMax)),
+                    seconds: Self.bounded($0.seconds),
+                    staleSeconds: Self.bounded($0.staleSeconds)
+                )
             }
             return cache
         }
         return status
     }
 
-    private static func bounded<Number: FixedWidthInteger>(_ value: Number) -> Number { min(max(0, value), 1 << 40) }
+    private static func bounded<Number: FixedWidthInteger>(_ value: Number) -> Number {
+        min(max(0, value), 1 << 40)
+    }
 }

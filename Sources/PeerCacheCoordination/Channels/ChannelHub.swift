@@ -10,7 +10,12 @@ internal import PeerCacheEngine
 ///
 /// The topics of lost messages are unknown, so all of the channel's subscribers receive `.missed`.
 final class ChannelHub: Sendable {
-    enum Counter: Int, CaseIterable, Sendable { case published, rejected, received, missed }
+    enum Counter: Int, CaseIterable, Sendable {
+        case published
+        case rejected
+        case received
+        case missed
+    }
 
     /// The state of the messages received from one sender.
     private struct Progress {
@@ -31,12 +36,20 @@ final class ChannelHub: Sendable {
         var isClosed: Bool
 
         mutating func deliver(_ event: @autoclosure () -> Mailbox.Event, to topic: [UInt8]) {
-            guard let subscribers = mailboxes[topic] else { return mismatches.recordUndelivered(topic) }
+            guard let subscribers = mailboxes[topic] else {
+                return mismatches.recordUndelivered(topic)
+            }
             let event = event()
-            for mailbox in subscribers.values { mailbox.append(event) }
+            for mailbox in subscribers.values {
+                mailbox.append(event)
+            }
         }
 
-        mutating func reportLoss() { for topic in mailboxes.keys { deliver(.missed, to: topic) } }
+        mutating func reportLoss() {
+            for topic in mailboxes.keys {
+                deliver(.missed, to: topic)
+            }
+        }
     }
 
     let counters = StripedCounters<Counter>()
@@ -47,7 +60,8 @@ final class ChannelHub: Sendable {
     private let warnedAt = Lock<Int64?>(nil)
 
     init(name: String, cluster: Cluster, isClosed: Bool) {
-        (self.name, self.cluster) = (name, cluster)
+        self.name = name
+        self.cluster = cluster
         state = Lock(State(isClosed: isClosed))
     }
 
@@ -75,13 +89,17 @@ final class ChannelHub: Sendable {
     }
 
     /// Sends `.missed` to all subscribers.
-    func reportLoss() { state.withLock { $0.reportLoss() } }
+    func reportLoss() {
+        state.withLock { $0.reportLoss() }
+    }
 
     /// Ends all subscriptions, and rejects further messages.
     func close() {
         state.withLock { state in
             state.isClosed = true
-            for mailbox in exchange(&state.mailboxes, with: [:]).values.flatMap(\.values) { mailbox.finish() }
+            for mailbox in exchange(&state.mailboxes, with: [:]).values.flatMap(\.values) {
+                mailbox.finish()
+            }
         }
     }
 
@@ -90,14 +108,21 @@ final class ChannelHub: Sendable {
     /// Sends a message, or reports its loss if `payload` is nil. Returns false if the channel is closed.
     func publish(_ payload: [UInt8]?, to topic: [UInt8]) -> Bool {
         state.withLock { state in
-            if state.isClosed { return false }
+            if state.isClosed {
+                return false
+            }
             let previous = state.sequence
             let packet = ChannelPacket(
-                kind: payload == nil ? .lostMessage : .message, sequence: previous + 1, payload: (payload ?? [])[...])
+                kind: payload == nil ? .lostMessage : .message,
+                sequence: previous + 1,
+                payload: (payload ?? [])[...]
+            )
             let message = packet.message(channel: name, topic: topic)
             // Skip congested connections, because a flood of messages must not make cache requests fail.
             for connection in cluster.directory.all() where !connection.isCongested {
-                if reportGap(to: connection, &state), connection.post(message) { state.sent[connection.peer] = packet.sequence }
+                if reportGap(to: connection, &state), connection.post(message) {
+                    state.sent[connection.peer] = packet.sequence
+                }
             }
             state.sequence = packet.sequence
             state.deliver(packet.event, to: topic)
@@ -107,10 +132,14 @@ final class ChannelHub: Sendable {
 
     /// Tells a peer about the messages that it was not sent, if there are any. Returns false if the notice could not be queued.
     @discardableResult
-    func reportGap(to connection: PeerConnection) -> Bool { state.withLock { reportGap(to: connection, &$0) } }
+    func reportGap(to connection: PeerConnection) -> Bool {
+        state.withLock { reportGap(to: connection, &$0) }
+    }
 
     private func reportGap(to connection: PeerConnection, _ state: inout State) -> Bool {
-        if state.sent[connection.peer, default: 0] == state.sequence { return true }
+        if state.sent[connection.peer, default: 0] == state.sequence {
+            return true
+        }
         guard connection.post(ChannelPacket(kind: .gap, sequence: state.sequence).message(channel: name)) else { return false }
         state.sent[connection.peer] = state.sequence
         return true
@@ -132,16 +161,24 @@ final class ChannelHub: Sendable {
             let last = state.received[sender]
             if let last, packet.sequence <= last.sequence {
                 // A later packet has overtaken this one. That packet revealed the loss, unless it was the first to arrive.
-                if last.hasUnreportedStart { state.reportLoss() }
+                if last.hasUnreportedStart {
+                    state.reportLoss()
+                }
                 state.received[sender]?.hasUnreportedStart = false
                 return
             }
             let isLoss = packet.kind == .gap || last.map { packet.sequence > $0.sequence + 1 } == true
             let hasUnreportedStart = !isLoss && (last?.hasUnreportedStart ?? (packet.sequence > 1))
             state.received[sender] = Progress(sequence: packet.sequence, hasUnreportedStart: hasUnreportedStart)
-            if isLoss { state.reportLoss() }
-            if packet.kind == .gap { return }
-            if packet.kind == .message { counters.add(.received) }
+            if isLoss {
+                state.reportLoss()
+            }
+            if packet.kind == .gap {
+                return
+            }
+            if packet.kind == .message {
+                counters.add(.received)
+            }
             state.deliver(packet.event, to: topic)
         }
     }
@@ -159,17 +196,22 @@ final class ChannelHub: Sendable {
         guard state.withLock({ $0.mismatches.takeWarning() }) else { return }
         cluster.logger.warning(
             "Message was not delivered, because topics such as 42 and \"42\" differ; publish and subscribe with the same topic type",
-            metadata: [LogKey.name.rawValue: "\(name)"])
+            metadata: [LogKey.name.rawValue: "\(name)"]
+        )
     }
 
     /// Logs a warning, at most once per minute, because clients may be able to cause one for every message.
     func warn(_ message: Logger.Message, reason: String) {
         let now = ClusterClock.monotonicNanoseconds
         let isDue = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt < 60_000_000_000 { return false }
+            if let warnedAt, now - warnedAt < 60_000_000_000 {
+                return false
+            }
             warnedAt = now
             return true
         }
-        if isDue { cluster.logger.warning(message, metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "\(reason)"]) }
+        if isDue {
+            cluster.logger.warning(message, metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "\(reason)"])
+        }
     }
 }

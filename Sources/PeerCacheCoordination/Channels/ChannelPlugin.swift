@@ -15,12 +15,15 @@ final class ChannelPlugin: Plugin, MetricSource {
     }
 
     let firstSettings = FirstSettings(
-        warning: "Channels with the same name have different message types or codecs, but share their messages; give each its own name")
+        warning: "Channels with the same name have different message types or codecs, but share their messages; give each its own name"
+    )
     private let hubs = NamedStates<ChannelHub>()
     private let state = Lock(State())
     private let cluster: Cluster
 
-    init(cluster: Cluster) { self.cluster = cluster }
+    init(cluster: Cluster) {
+        self.cluster = cluster
+    }
 
     func hub(named name: String) -> ChannelHub {
         state.withLock { state in
@@ -30,7 +33,8 @@ final class ChannelPlugin: Plugin, MetricSource {
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .publish = message.request else { return false }
-        let hub = hubs[String(decoding: message.cache, as: UTF8.self)], connection = message.reply.connection
+        let hub = hubs[String(decoding: message.cache, as: UTF8.self)]
+        let connection = message.reply.connection
         guard let packet = ChannelPacket(message.body) else {
             hub?.reportLoss()
             message.reply.reject(.malformed)
@@ -49,17 +53,26 @@ final class ChannelPlugin: Plugin, MetricSource {
         switch event {
         case .tick:
             // Report gaps even if nothing else is published, because the skipped message may have been the last one.
-            for connection in cluster.directory.all() { reportGaps(to: connection) }
+            for connection in cluster.directory.all() {
+                reportGaps(to: connection)
+            }
             checkMembers()
             for hub in hubs.all {
                 hub.warnOfTopicMismatch()
             }
-        case .connectionOpened(let connection) where connection.role == .peer: reportGaps(to: connection)
+        case .connectionOpened(let connection) where connection.role == .peer:
+            reportGaps(to: connection)
         case .connectionClosed(let connection) where connection.role == .peer:
             let isFinished = state.withLock { $0.finished.remove(ObjectIdentifier(connection)) != nil }
-            if !isFinished, !connection.closedGracefully { for hub in hubs.all { hub.connectionFailed(to: connection.peer) } }
-        case .stopped: close()
-        default: break
+            if !isFinished, !connection.closedGracefully {
+                for hub in hubs.all {
+                    hub.connectionFailed(to: connection.peer)
+                }
+            }
+        case .stopped:
+            close()
+        default:
+            break
         }
     }
 
@@ -73,15 +86,20 @@ final class ChannelPlugin: Plugin, MetricSource {
 
     private func close() {
         state.withLock { $0.isClosed = true }
-        for hub in hubs.all { hub.close() }
+        for hub in hubs.all {
+            hub.close()
+        }
     }
 
     @discardableResult
-    private func reportGaps(to connection: PeerConnection) -> Bool { hubs.all.allSatisfy { $0.reportGap(to: connection) } }
+    private func reportGaps(to connection: PeerConnection) -> Bool {
+        hubs.all.allSatisfy { $0.reportGap(to: connection) }
+    }
 
     /// Reports a loss if a member is dead or has been disconnected for a while, because that member cannot send its `gap` packet.
     private func checkMembers() {
-        let now = ClusterClock.monotonicNanoseconds, routing = cluster.routing
+        let now = ClusterClock.monotonicNanoseconds
+        let routing = cluster.routing
         let isDue = state.withLock { state in
             guard now - state.checkedAt >= Self.disconnectedNanoseconds else { return false }
             state.checkedAt = now
@@ -92,9 +110,12 @@ final class ChannelPlugin: Plugin, MetricSource {
             guard member.status.isPlaced, member.record.id != routing.me else { return false }
             return now - (cluster.directory.disconnectedSince(member.record.id) ?? now) >= Self.disconnectedNanoseconds
         }
-        let clock = cluster.now, isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }
+        let clock = cluster.now
+        let isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }
         for hub in hubs.all {
-            if isAnyDisconnected || isNoticeDue { hub.reportLoss() }
+            if isAnyDisconnected || isNoticeDue {
+                hub.reportLoss()
+            }
             hub.keepPeers { view.member($0)?.status.isPresent == true || cluster.directory.connection(to: $0) != nil }
         }
     }

@@ -24,7 +24,10 @@ public struct ChannelSubscription<Message: Sendable>: AsyncSequence, Sendable {
     private let subscriber: Subscriber
     private let codec: ValueCodec<Message>
 
-    init(_ subscriber: Subscriber, codec: ValueCodec<Message>) { (self.subscriber, self.codec) = (subscriber, codec) }
+    init(_ subscriber: Subscriber, codec: ValueCodec<Message>) {
+        self.subscriber = subscriber
+        self.codec = codec
+    }
 
     /// Returns an iterator over the events that have not been read yet.
     public func makeAsyncIterator() -> AsyncIterator {
@@ -32,7 +35,8 @@ public struct ChannelSubscription<Message: Sendable>: AsyncSequence, Sendable {
         if isShuttingDown {
             subscriber.hub.warn(
                 "Subscription began during a graceful shutdown; if you resubscribe in a loop, check `Task.isShuttingDownGracefully`",
-                reason: "subscriptions end when their service shuts down")
+                reason: "subscriptions end when their service shuts down"
+            )
         }
         let isLate = isShuttingDown || subscriber.mailbox.isFinished
         subscriber.finishOnGracefulShutdown()
@@ -47,7 +51,9 @@ public struct ChannelSubscription<Message: Sendable>: AsyncSequence, Sendable {
 
         /// Waits for the next event. Returns nil if the task is cancelled or shutting down, or if the peer has stopped.
         @concurrent
-        public mutating func next() async -> SubscriptionEvent<Message>? { await subscription.next(isLate: isLate) }
+        public mutating func next() async -> SubscriptionEvent<Message>? {
+            await subscription.next(isLate: isLate)
+        }
 
         /// Like ``next()``, but stays on the caller's executor.
         public mutating func next(isolation _: isolated (any Actor)?) async -> SubscriptionEvent<Message>? {
@@ -64,7 +70,9 @@ public struct ChannelSubscription<Message: Sendable>: AsyncSequence, Sendable {
         }
         if case .message(let envelope) = event {
             // Decoding happens here instead of on the event loop, so an expensive message does not delay other requests.
-            do { return .message(try envelope.decoded(by: codec)) } catch {
+            do {
+                return .message(try envelope.decoded(by: codec))
+            } catch {
                 subscriber.hub.warn("Cannot decode a message; use compatible message types on all instances", reason: "\(error)")
             }
         }
@@ -83,7 +91,10 @@ final class Subscriber: Sendable {
     private let shutdownWatcher = Lock<Task<Void, any Error>?>(nil)
 
     init(to topic: [UInt8], of hub: ChannelHub, on peer: CachePeer, countMax: Int) {
-        (self.topic, self.hub, self.peer, mailbox) = (topic, hub, peer, Mailbox(countMax: countMax))
+        self.topic = topic
+        self.hub = hub
+        self.peer = peer
+        mailbox = Mailbox(countMax: countMax)
         hub.add(mailbox, to: topic)
     }
 

@@ -9,7 +9,8 @@ struct DeadSenderNotices {
 
     /// The member that died last. Its notices also cover the members that died earlier.
     private var latest: (id: PeerID, since: UInt64)?
-    private var diedAt: Int64 = 0, noticedAt: Int64 = 0
+    private var diedAt: Int64 = 0
+    private var noticedAt: Int64 = 0
 
     /// - Parameters:
     ///   - clock: The cluster's time, in which the view records deaths.
@@ -19,7 +20,9 @@ struct DeadSenderNotices {
         let dead = view.members.filter { $0.status == .dead && $0.since == lastUses[$0.record.address] }.max { $0.since < $1.since }
         if let dead, dead.record.id != latest?.id || dead.since != latest?.since {
             let age = Int64(Stamp(clock: clock.clock - min(clock.clock, dead.since), origin: 0).milliseconds)
-            (latest, diedAt, noticedAt) = ((dead.record.id, dead.since), now - min(age, 86_400_000) * 1_000_000, now)
+            latest = (dead.record.id, dead.since)
+            diedAt = now - min(age, 86_400_000) * 1_000_000
+            noticedAt = now
         } else if dead == nil, let id = latest?.id, view.member(id) != nil {
             latest = nil  // The member has returned or was replaced. If the view has merely purged it, the notices continue.
         }

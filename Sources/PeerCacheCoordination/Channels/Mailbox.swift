@@ -7,10 +7,14 @@ final class Envelope: Sendable {
     let bytes: ByteBuffer
     private let message = Lock<(any Sendable)?>(nil)
 
-    init(_ bytes: ByteBuffer) { self.bytes = bytes }
+    init(_ bytes: ByteBuffer) {
+        self.bytes = bytes
+    }
 
     func decoded<Message: Sendable>(by codec: ValueCodec<Message>) throws -> Message {
-        if let known = message.withLock({ $0 }), let known = known as? Message { return known }
+        if let known = message.withLock({ $0 }), let known = known as? Message {
+            return known
+        }
         let decoded = try codec.decode(bytes)
         message.withLock { $0 = decoded }
         return decoded
@@ -26,7 +30,8 @@ final class Mailbox: Sendable {
     private struct State {
         /// The unread events. No two `.missed` events are adjacent, so the number of messages bounds the length.
         var events = Deque<Event>()
-        var messageCount = 0, byteCount = 0
+        var messageCount = 0
+        var byteCount = 0
         var isFinished = false
 
         mutating func removeFirst() -> Event? {
@@ -43,7 +48,9 @@ final class Mailbox: Sendable {
     private let changes = ChangeSignal()
     private let countMax: Int
 
-    init(countMax: Int) { self.countMax = countMax }
+    init(countMax: Int) {
+        self.countMax = countMax
+    }
 
     var isFinished: Bool { state.withLock { $0.isFinished } }
 
@@ -51,7 +58,10 @@ final class Mailbox: Sendable {
         state.withLock { state in
             guard !state.isFinished else { return }
             guard case .message(let envelope) = event else {
-                if case .missed = state.events.last {} else { state.events.append(.missed) }
+                if case .missed = state.events.last {
+                } else {
+                    state.events.append(.missed)
+                }
                 return
             }
             state.events.append(event)
@@ -59,8 +69,12 @@ final class Mailbox: Sendable {
             state.byteCount += envelope.bytes.readableBytes
             var isOverfull: Bool { state.messageCount > countMax || state.byteCount > Self.bytesMax }
             guard isOverfull else { return }
-            while isOverfull { _ = state.removeFirst() }
-            if case .message = state.events.first { state.events.prepend(.missed) }
+            while isOverfull {
+                _ = state.removeFirst()
+            }
+            if case .message = state.events.first {
+                state.events.prepend(.missed)
+            }
         }
         changes.notify()
     }
@@ -73,7 +87,9 @@ final class Mailbox: Sendable {
 
     /// Waits for the next event. Returns nil if the mailbox is finished and empty, or if the task is cancelled.
     func next() async -> Event? {
-        if Task.isCancelled { return nil }
+        if Task.isCancelled {
+            return nil
+        }
         var event: Event?
         await changes.wait {
             state.withLock { state in

@@ -21,7 +21,8 @@ public struct MessageChannel<Message: Sendable>: Sendable {
     @discardableResult
     public func publish(_ message: Message, to topic: some CacheKey) async -> Bool {
         // If the peer cannot start, the hub still numbers the message, so that other instances learn of the loss if they connect later.
-        let isRunning = (try? await peer.cluster.lifecycle.waitUntilStarted()) != nil, payload = isRunning ? encode(message) : nil
+        let isRunning = (try? await peer.cluster.lifecycle.waitUntilStarted()) != nil
+        let payload = isRunning ? encode(message) : nil
         let isSent = hub.publish(payload, to: Self.bytes(of: topic)) && payload != nil
         hub.counters.add(isSent ? .published : .rejected)
         return isSent
@@ -41,9 +42,13 @@ public struct MessageChannel<Message: Sendable>: Sendable {
         let problem: String
         do {
             let buffer = try codec.encode(message)
-            if buffer.readableBytes <= Self.messageBytesMax { return Array(buffer.readableBytesView) }
+            if buffer.readableBytes <= Self.messageBytesMax {
+                return Array(buffer.readableBytesView)
+            }
             problem = "it has \(buffer.readableBytes) bytes, and the limit is \(Self.messageBytesMax)"
-        } catch { problem = "\(error)" }
+        } catch {
+            problem = "\(error)"
+        }
         hub.warn("Cannot publish a message; its subscribers receive `.missed` instead", reason: problem)
         return nil
     }
@@ -51,7 +56,9 @@ public struct MessageChannel<Message: Sendable>: Sendable {
     /// A topic is sent as a key, so a topic that is too long for a key is shortened and gets a hash of the whole topic as its suffix.
     private static func bytes(of topic: some CacheKey) -> [UInt8] {
         topic.withKeyBytes { bytes in
-            if bytes.count < WireLimits.keyBytesMax { return Array(bytes) }
+            if bytes.count < WireLimits.keyBytesMax {
+                return Array(bytes)
+            }
             return Array(bytes.prefix(WireLimits.keyBytesMax - 8)) + withUnsafeBytes(of: publicHash(bytes).bigEndian) { Array($0) }
         }
     }
@@ -72,7 +79,8 @@ extension CachePeer {
         if cluster.isObserver {
             logger.warning(
                 "Channel is disabled, because an observer is not connected to all instances; to use it, set the peer's `role` to `.peer`",
-                metadata: [LogKey.name.rawValue: "\(name)"])
+                metadata: [LogKey.name.rawValue: "\(name)"]
+            )
         }
         guard validate("channel", named: name, problem: nil), !cluster.isObserver else {
             return MessageChannel(peer: self, hub: ChannelHub(name: name, cluster: cluster, isClosed: true), codec: codec)

@@ -11,14 +11,22 @@ internal import Foundation
 /// Packets do not carry a topic's type. The ``ChannelHub`` therefore records the other encodings of each subscribed topic here, so that a
 /// message without subscribers costs only one more lookup.
 struct TopicMismatchDetector {
-    private enum Phase { case watching, detected, reported }
+    private enum Phase {
+        case watching
+        case detected
+        case reported
+    }
 
     private var phase = Phase.watching
     private var lookalikes: Set<[UInt8]> = []
 
-    mutating func add(_ topic: [UInt8]) { lookalikes.formUnion(Self.otherEncodings(of: topic)) }
+    mutating func add(_ topic: [UInt8]) {
+        lookalikes.formUnion(Self.otherEncodings(of: topic))
+    }
 
-    mutating func remove(_ topic: [UInt8]) { lookalikes.subtract(Self.otherEncodings(of: topic)) }
+    mutating func remove(_ topic: [UInt8]) {
+        lookalikes.subtract(Self.otherEncodings(of: topic))
+    }
 
     mutating func recordUndelivered(_ topic: [UInt8]) {
         guard phase == .watching, lookalikes.contains(topic) else { return }
@@ -49,5 +57,7 @@ struct TopicMismatchDetector {
         return []
     }
 
-    private static func bytes(of topic: some CacheKey) -> [UInt8] { topic.withKeyBytes { Array($0) } }
+    private static func bytes(of topic: some CacheKey) -> [UInt8] {
+        topic.withKeyBytes { Array($0) }
+    }
 }

@@ -17,7 +17,9 @@ extension CachePeer {
     ///   - name: Identifies one run of the work, in at most 1,024 bytes of UTF-8.
     ///   - duration: How long the claim lasts, at least 100 ms. It can end up to 64 ms early.
     /// - Throws: A `PeerCacheError` if the cluster cannot decide, for example in the minority of a partition. Do not do the work then.
-    public func claim(_ name: String, for duration: Duration) async throws -> Bool { try await claimWithToken(name, for: duration) != nil }
+    public func claim(_ name: String, for duration: Duration) async throws -> Bool {
+        try await claimWithToken(name, for: duration) != nil
+    }
 
     /// Like ``claim(_:for:)``, but returns a fencing token if the claim is granted, and nil otherwise. A later claim of the same name gets
     /// a higher token.
@@ -57,7 +59,9 @@ extension CachePeer {
         try await leaseCache("peercache.claims").updateIdempotently(name, ttl: duration) { record -> LeaseChange<Int64?> in
             try cluster.checkMayAcquireLeases()
             // Our own record means that an earlier attempt was stored but not acknowledged.
-            guard record == nil || record?.claimant == claimant else { return .keep(nil) }
+            guard record == nil || record?.claimant == claimant else {
+                return .keep(nil)
+            }
             let new = LeaseRecord(peer: id, claimant: claimant, token: cluster.fencingToken(above: record))
             willWrite()
             return .write(new, new.token)

@@ -3,8 +3,17 @@ internal import PeerCacheEngine
 
 /// The plug-in for claims and singletons. It reports their metrics, and gives singletons time to release their leases when the peer stops.
 final class LeasePlugin: Plugin, MetricSource {
-    enum ClaimOutcome: Int, CaseIterable, Sendable { case granted, refused, failed }
-    enum SingletonEvent: Int, CaseIterable, Sendable { case started, leaseLost, failed }
+    enum ClaimOutcome: Int, CaseIterable, Sendable {
+        case granted
+        case refused
+        case failed
+    }
+
+    enum SingletonEvent: Int, CaseIterable, Sendable {
+        case started
+        case leaseLost
+        case failed
+    }
 
     let claims = StripedCounters<ClaimOutcome>()
     let singletons = NamedStates<SingletonStatus>()
@@ -30,8 +39,11 @@ final class LeasePlugin: Plugin, MetricSource {
         }
         return [
             PluginMetric(
-                "claims_total", "Claims made by this process, by result", label: "result",
-                samples: ClaimOutcome.allCases.map { ("\($0)", claims.value($0)) }),
+                "claims_total",
+                "Claims made by this process, by result",
+                label: "result",
+                samples: ClaimOutcome.allCases.map { ("\($0)", claims.value($0)) }
+            ),
             singletons.metric("singleton_running", "1 if this process runs the singleton's work", label: "singleton") {
                 UInt64(clamping: $0.held.load(ordering: .relaxed))
             },

@@ -24,7 +24,14 @@ extension CachePeer {
     func leaseCache(_ name: String) -> Cache<String, LeaseRecord> {
         // Secret keys are left out of the admin page's most-read keys, which the polling of leases would otherwise dominate.
         let options = CacheOptions(
-            copies: 3, ackedBy: 2, nearFor: .zero, tier: false, acrossRegions: .nothing, keysAreSecret: true, throwsIfUnreachable: true)
+            copies: 3,
+            ackedBy: 2,
+            nearFor: .zero,
+            tier: false,
+            acrossRegions: .nothing,
+            keysAreSecret: true,
+            throwsIfUnreachable: true
+        )
         return cache(name, key: String.self, value: LeaseRecord.self, options: options)
     }
 }
@@ -34,7 +41,8 @@ extension Cluster {
     /// Call this inside the update, which runs only after the search for the cluster has ended.
     func checkMayAcquireLeases() throws {
         switch lifecycle.transport?.bootstrapStatus {
-        case nil, .searching, .unlisted, .foreign(_, .cluster): break
+        case nil, .searching, .unlisted, .foreign(_, .cluster):
+            break
         case .undiscovered, .foreign:
             throw EngineError(.peerUnreachable, "This peer could not find or join its cluster. See its readiness and its log.")
         }
@@ -57,24 +65,31 @@ extension Cache where Key == String, Value == LeaseRecord {
     ///
     /// Unlike `update`, this leaves the expiry alone if the record is kept.
     func updateIdempotently<Result>(
-        _ name: String, ttl: Duration? = nil, _ decide: (LeaseRecord?) throws -> LeaseChange<Result>
+        _ name: String,
+        ttl: Duration? = nil,
+        _ decide: (LeaseRecord?) throws -> LeaseChange<Result>
     ) async throws -> Result {
         let codec = ValueCodec<LeaseRecord>.json
-        var attemptsLeft = 3, indeterminate: PeerCacheError?
+        var attemptsLeft = 3
+        var indeterminate: PeerCacheError?
         while true {
             attemptsLeft -= 1
             do {
                 return try await PeerCacheError.converting {
                     try await untyped.change(Array(name.utf8)) { found in
                         switch try decide(found.flatMap { leaseRecord(in: $0) }) {
-                        case .keep(let result): (.keep, result)
-                        case .write(let record, let result): (.write(.value(try codec.encode(record), ttl: ttl, isFill: false)), result)
+                        case .keep(let result):
+                            (.keep, result)
+                        case .write(let record, let result):
+                            (.write(.value(try codec.encode(record), ttl: ttl, isFill: false)), result)
                         }
                     }
                 }
             } catch let error as PeerCacheError {
                 // Any other error would wrongly promise that nothing was written by an earlier attempt.
-                guard error.code == .indeterminate, attemptsLeft > 0 else { throw indeterminate ?? error }
+                guard error.code == .indeterminate, attemptsLeft > 0 else {
+                    throw indeterminate ?? error
+                }
                 indeterminate = error
             }
         }

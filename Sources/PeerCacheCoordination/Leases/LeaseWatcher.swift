@@ -41,14 +41,22 @@ struct LeaseWatcher {
 
     /// Takes note of the stored record, and returns whether this instance may replace it.
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds, advanced = cluster.clock.advancedNanoseconds
+        let now = ClusterClock.monotonicNanoseconds
+        let advanced = cluster.clock.advancedNanoseconds
         // If the record has changed, leases are being stored again, so no instance runs without a stored lease.
-        if stored != nil, record != nil, stored != record { mayHaveSurvivor = false }
+        if stored != nil, record != nil, stored != record {
+            mayHaveSurvivor = false
+        }
         if stored != record {
             // If the record has disappeared, it was lost or evicted. Its holder may still be running, and will then write it again.
-            if let stored { holder = stored.isReleased || stored.claimant == claimant ? nil : stored.peer }
-            if stored?.token != record?.token { advancedWhilePresent = advanced }
-            (record, changedAt) = (stored, now)
+            if let stored {
+                holder = stored.isReleased || stored.claimant == claimant ? nil : stored.peer
+            }
+            if stored?.token != record?.token {
+                advancedWhilePresent = advanced
+            }
+            record = stored
+            changedAt = now
         }
         firstReadAt = firstReadAt ?? now
         if isRestricted, let stored {
@@ -57,7 +65,9 @@ struct LeaseWatcher {
         guard !yieldsToMembers else { return false }
         guard let holder else { return true }
         // A test's manual clock shortens the wait only after the holder has gone. Otherwise every advance would start a second copy.
-        if advanced != advancedWhilePresent, cluster.member(holder)?.status.isPresent == true { advancedWhilePresent = advanced }
+        if advanced != advancedWhilePresent, cluster.member(holder)?.status.isPresent == true {
+            advancedWhilePresent = advanced
+        }
         return now - changedAt + (advanced - advancedWhilePresent) >= SingletonLease.takeoverNanoseconds
     }
 
@@ -73,9 +83,12 @@ struct LeaseWatcher {
     private var yieldsToMembers: Bool {
         guard isRestricted else { return false }
         switch lastRole {
-        case .intended: return true
-        case .restrictedObserver: return false
-        case .unknown: return !isUnused
+        case .intended:
+            return true
+        case .restrictedObserver:
+            return false
+        case .unknown:
+            return !isUnused
         }
     }
 
@@ -88,12 +101,15 @@ struct LeaseWatcher {
 
     /// Returns whether a survivor has had time to store its lease or to cancel its work. Call this inside the update.
     mutating func hasWaitedForSurvivor(in cluster: Cluster) -> Bool {
-        let now = ClusterClock.monotonicNanoseconds + cluster.clock.advancedNanoseconds, since = servedSince ?? now
+        let now = ClusterClock.monotonicNanoseconds + cluster.clock.advancedNanoseconds
+        let since = servedSince ?? now
         servedSince = since
         return mayHaveSurvivor != true || now - since >= SingletonLease.takeoverNanoseconds
     }
 
-    mutating func restartWaitForSurvivor() { servedSince = nil }
+    mutating func restartWaitForSurvivor() {
+        servedSince = nil
+    }
 }
 
 extension Cluster {

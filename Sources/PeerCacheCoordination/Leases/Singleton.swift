@@ -15,7 +15,14 @@ public struct Singleton: Service, Sendable {
     private static let cancellationWarningDelay = Duration.seconds(2)
 
     /// Why the holder stopped running the work.
-    private enum Ending: Sendable { case shutdown, shutdownTimedOut, peerStopped, leaseLost, returned, threw(any Error) }
+    private enum Ending: Sendable {
+        case shutdown
+        case shutdownTimedOut
+        case peerStopped
+        case leaseLost
+        case returned
+        case threw(any Error)
+    }
 
     private let name: String
     private let settings: SingletonSettings
@@ -28,7 +35,10 @@ public struct Singleton: Service, Sendable {
     private var isRestrictedObserver: Bool { cluster.isObserver && !allowsObservers }
 
     fileprivate init(
-        name: String, settings: SingletonSettings, peer: CachePeer, work: @escaping @Sendable (SingletonLease) async throws -> Void
+        name: String,
+        settings: SingletonSettings,
+        peer: CachePeer,
+        work: @escaping @Sendable (SingletonLease) async throws -> Void
     ) {
         self.name = name
         self.settings = settings
@@ -74,8 +84,10 @@ public struct Singleton: Service, Sendable {
             var delay = Duration.nanoseconds(Self.pollNanoseconds)
             if !isPeerStopping, let lease = await acquire(&watcher) {
                 switch await hold(lease, as: watcher.claimant) {
-                case .returned, .threw: delay = Self.restartDelay
-                case .shutdown, .shutdownTimedOut, .peerStopped, .leaseLost: break
+                case .returned, .threw:
+                    delay = Self.restartDelay
+                case .shutdown, .shutdownTimedOut, .peerStopped, .leaseLost:
+                    break
                 }
             }
             try? await ClusterClock.sleep(for: delay)
@@ -93,8 +105,10 @@ public struct Singleton: Service, Sendable {
 
     private var isPeerStopping: Bool {
         switch cluster.lifecycle.currentPhase {
-        case .stopping, .stopped: true
-        case .idle, .starting, .discovering, .running, .alone: false
+        case .stopping, .stopped:
+            true
+        case .idle, .starting, .discovering, .running, .alone:
+            false
         }
     }
 
@@ -120,7 +134,8 @@ public struct Singleton: Service, Sendable {
         do {
             // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
             // begin before the cluster has replaced that owner.
-            let polled = try await records.get(name), recently = peer.engine.replicator.lease.isolationTimeout + .seconds(30)
+            let polled = try await records.get(name)
+            let recently = peer.engine.replicator.lease.isolationTimeout + .seconds(30)
             watcher.mayHaveSurvivor = watcher.mayHaveSurvivor ?? (!settings.requiresMajority && cluster.hasLostMember(within: recently))
             let seemsFree = watcher.mayAcquire(polled, in: cluster)
             if watcher.isAbandonedByMembers {
@@ -131,7 +146,9 @@ public struct Singleton: Service, Sendable {
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
                 let isFree = watcher.mayAcquire(record, in: cluster)
-                guard watcher.hasWaitedForSurvivor(in: cluster), isFree else { return .keep(nil) }
+                guard watcher.hasWaitedForSurvivor(in: cluster), isFree else {
+                    return .keep(nil)
+                }
                 let token = cluster.fencingToken(above: record)
                 let new = LeaseRecord(peer: peer.id, claimant: watcher.claimant, token: token, isRestricted: isRestrictedObserver)
                 mayHaveWritten = true
@@ -140,7 +157,9 @@ public struct Singleton: Service, Sendable {
         } catch {
             watcher.restartWaitForSurvivor()
             log(.debug, "Cannot acquire the singleton's lease; retrying", error)
-            if mayHaveWritten { await release(as: watcher.claimant) }
+            if mayHaveWritten {
+                await release(as: watcher.claimant)
+            }
             return nil
         }
     }
@@ -161,12 +180,15 @@ public struct Singleton: Service, Sendable {
                 // Overwrite a missing or older record. If two holders meet after a partition, the one with the higher token must continue,
                 // because a database that checks tokens already rejects the other.
                 let isRenewed = try await records.updateIdempotently(name) { record in
-                    guard let record, (record.token, record.claimant) > (own.token, own.claimant) else { return .write(own, true) }
+                    guard let record, (record.token, record.claimant) > (own.token, own.claimant) else {
+                        return .write(own, true)
+                    }
                     return .keep(false)
                 }
                 guard isRenewed else { return lease.end() }
                 lease.renewed(requestedAt: requestedAt)
-                (isStored, delay) = (true, SingletonLease.renewalInterval)
+                isStored = true
+                delay = SingletonLease.renewalInterval
             } catch {
                 log(.debug, "Cannot renew the singleton's lease; retrying", error)
                 delay = .nanoseconds(Self.pollNanoseconds)
@@ -176,15 +198,21 @@ public struct Singleton: Service, Sendable {
 
     /// Marks this instance's record as released. The unstructured task ignores the caller's cancellation.
     private func release(as claimant: UInt64) async {
-        if timeAlone != nil { return }
+        if timeAlone != nil {
+            return
+        }
         let release = Task {
             try await records.updateIdempotently(name) { record -> LeaseChange<Void> in
-                guard var record, record.claimant == claimant else { return .keep(()) }
+                guard var record, record.claimant == claimant else {
+                    return .keep(())
+                }
                 record.isReleased = true
                 return .write(record, ())
             }
         }
-        do { try await release.value } catch {
+        do {
+            try await release.value
+        } catch {
             log(.notice, "Cannot release the singleton's lease; another instance will take over when it expires", error)
         }
     }
@@ -216,7 +244,11 @@ public struct Singleton: Service, Sendable {
         }
         return await withTaskGroup(of: Ending.self) { group in
             group.addTask {
-                do { try await work(lease) } catch { return .threw(error) }
+                do {
+                    try await work(lease)
+                } catch {
+                    return .threw(error)
+                }
                 return .returned
             }
             group.addTask {
@@ -244,7 +276,8 @@ public struct Singleton: Service, Sendable {
                 """
                 Singleton's work is still running after cancellation, so it can block a shutdown or overlap with another instance; \
                 call `Task.checkCancellation()` in its loops
-                """)
+                """
+            )
         }
         await group.waitForAll()
         warning.cancel()
@@ -264,21 +297,24 @@ public struct Singleton: Service, Sendable {
 
     private func report(_ ending: Ending) {
         switch ending {
-        case .shutdown: log(.info, "Singleton is stopping on this instance")
+        case .shutdown:
+            log(.info, "Singleton is stopping on this instance")
         case .shutdownTimedOut:
             log(
                 .info,
                 """
                 Cancelling the singleton's work after `shutdownTimeout`; to end it sooner, check `Task.isShuttingDownGracefully`, \
                 and sleep inside `cancelWhenGracefulShutdown`
-                """)
+                """
+            )
         case .peerStopped:
             log(
                 .notice,
                 """
                 Cancelling the singleton's work because the peer has stopped first; \
                 to give the work time to finish, list the singleton after the peer in `services`
-                """)
+                """
+            )
         case .leaseLost:
             status.events.add(.leaseLost)
             log(.warning, "Singleton lost its lease; cancelling the work")
@@ -308,7 +344,9 @@ extension CachePeer {
     ///   - work: Runs until it is cancelled, and must then end within a second. If it returns or throws, it is restarted, possibly on
     ///     another instance. At a graceful shutdown, it has two seconds to return before it is cancelled.
     public func singleton(
-        _ name: String, requiresMajority: Bool = false, work: @escaping @Sendable (SingletonLease) async throws -> Void
+        _ name: String,
+        requiresMajority: Bool = false,
+        work: @escaping @Sendable (SingletonLease) async throws -> Void
     ) -> Singleton {
         singleton(name, requiresMajority: requiresMajority, shutdownTimeout: SingletonSettings.defaultShutdownTimeout, work: work)
     }
@@ -323,7 +361,9 @@ extension CachePeer {
     /// The instance keeps the lease during that time. The work should finish its current step and return once
     /// `Task.isShuttingDownGracefully` is true. It is cancelled when the timeout has passed.
     public func singleton(
-        _ name: String, requiresMajority: Bool = false, shutdownTimeout: Duration,
+        _ name: String,
+        requiresMajority: Bool = false,
+        shutdownTimeout: Duration,
         work: @escaping @Sendable (SingletonLease) async throws -> Void
     ) -> Singleton {
         let isValid = shutdownTimeout >= .zero && shutdownTimeout <= SingletonSettings.shutdownTimeoutMax
@@ -335,7 +375,10 @@ extension CachePeer {
 
     /// Creates a singleton with a `shutdownTimeout`, whose work does not need the lease's fencing token.
     public func singleton(
-        _ name: String, requiresMajority: Bool = false, shutdownTimeout: Duration, work: @escaping @Sendable () async throws -> Void
+        _ name: String,
+        requiresMajority: Bool = false,
+        shutdownTimeout: Duration,
+        work: @escaping @Sendable () async throws -> Void
     ) -> Singleton {
         singleton(name, requiresMajority: requiresMajority, shutdownTimeout: shutdownTimeout) { _ in try await work() }
     }

@@ -25,7 +25,8 @@ public final class SingletonLease: Sendable {
     /// - Parameter requestedAt: The value of `ClusterClock.continuousNanoseconds` before the record was written. That clock includes
     ///   suspensions of the machine, during which the other instances keep counting.
     init(token: Int64, requestedAt: Int64, wasGranted: Bool = true) {
-        (self.token, self.wasGranted) = (token, wasGranted)
+        self.token = token
+        self.wasGranted = wasGranted
         validUntil = Atomic(requestedAt + Self.validNanoseconds)
     }
 
@@ -34,7 +35,13 @@ public final class SingletonLease: Sendable {
     /// lease can appear valid after such a pause.
     public var isHeld: Bool { ClusterClock.continuousNanoseconds < validUntil.load(ordering: .relaxed) }
 
-    func renewed(requestedAt: Int64) { if isHeld { validUntil.store(requestedAt + Self.validNanoseconds, ordering: .relaxed) } }
+    func renewed(requestedAt: Int64) {
+        if isHeld {
+            validUntil.store(requestedAt + Self.validNanoseconds, ordering: .relaxed)
+        }
+    }
 
-    func end() { validUntil.store(.min, ordering: .relaxed) }
+    func end() {
+        validUntil.store(.min, ordering: .relaxed)
+    }
 }

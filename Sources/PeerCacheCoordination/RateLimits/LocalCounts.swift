@@ -6,7 +6,11 @@ internal import PeerCacheEngine
 /// another instance may have reset the key, and because the owner evicts counts that are not read. While an owner is unreachable, the
 /// process continues counting from the last known count.
 final class LocalCounts: Sendable {
-    enum Counter: Int, CaseIterable, Sendable { case allowed, denied, local }
+    enum Counter: Int, CaseIterable, Sendable {
+        case allowed
+        case denied
+        case local
+    }
 
     enum Lookup {
         case denied(RateLimitAnswer)
@@ -41,7 +45,9 @@ final class LocalCounts: Sendable {
         var placement: UInt64 = 0
         var warnedAt: Int64?
 
-        func entry(_ id: UInt64) -> Entry? { recent[id] ?? older[id] }
+        func entry(_ id: UInt64) -> Entry? {
+            recent[id] ?? older[id]
+        }
 
         func isRecheckDue(_ entry: Entry) -> Bool {
             keysAdded >= entry.recheckAtKeysAdded || ClusterClock.monotonicNanoseconds >= entry.recheckAt
@@ -50,8 +56,12 @@ final class LocalCounts: Sendable {
         mutating func store(_ window: RateWindow, _ id: UInt64) {
             let recheckAt = ClusterClock.monotonicNanoseconds + LocalCounts.recheckInterval.nanosecondsSaturating
             let entry = Entry(window: window, recheckAt: recheckAt, recheckAtKeysAdded: keysAdded + LocalCounts.recheckAfterKeys)
-            if recent.updateValue(entry, forKey: id) == nil { keysAdded += 1 }
-            if recent.count >= LocalCounts.generationSize { older = exchange(&recent, with: [:]) }
+            if recent.updateValue(entry, forKey: id) == nil {
+                keysAdded += 1
+            }
+            if recent.count >= LocalCounts.generationSize {
+                older = exchange(&recent, with: [:])
+            }
         }
     }
 
@@ -73,8 +83,12 @@ final class LocalCounts: Sendable {
             }
             var window = lastSeen
             let answer = window.take(request, now: now)
-            if answer.isAllowed { return .askOwner(lastSeen: lastSeen) }
-            if let entry, state.isRecheckDue(entry) { return .askOwner(lastSeen: lastSeen) }
+            if answer.isAllowed {
+                return .askOwner(lastSeen: lastSeen)
+            }
+            if let entry, state.isRecheckDue(entry) {
+                return .askOwner(lastSeen: lastSeen)
+            }
             return .denied(answer)
         }
     }
@@ -97,7 +111,9 @@ final class LocalCounts: Sendable {
         let end = askedAt + answer.millisecondsLeft
         state.withLock { state in
             state.store(RateWindow(start: end - min(end, request.period), count: answer.count), id)
-            if !state.retryAt.isEmpty { state.retryAt[owner] = nil }
+            if !state.retryAt.isEmpty {
+                state.retryAt[owner] = nil
+            }
         }
     }
 
@@ -119,9 +135,14 @@ final class LocalCounts: Sendable {
     func recordFailure(of owner: PeerID, placement: UInt64) -> Bool {
         let now = ClusterClock.monotonicNanoseconds
         return state.withLock { state in
-            if state.placement != placement { (state.retryAt, state.placement) = ([:], placement) }
+            if state.placement != placement {
+                state.retryAt = [:]
+                state.placement = placement
+            }
             state.retryAt[owner] = now + Self.retryNanoseconds
-            if let warnedAt = state.warnedAt, now - warnedAt < Self.warningNanoseconds { return false }
+            if let warnedAt = state.warnedAt, now - warnedAt < Self.warningNanoseconds {
+                return false
+            }
             state.warnedAt = now
             return true
         }

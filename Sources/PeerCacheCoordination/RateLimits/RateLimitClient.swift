@@ -10,7 +10,9 @@ struct RateLimitClient: Sendable {
     func take(_ id: UInt64, _ request: RateLimitRequest) async -> RateLimitAnswer {
         let answer = await decide(id, request)
         local.counters.add(answer.isAllowed ? .allowed : .denied)
-        if answer.isLocal { local.counters.add(.local) }
+        if answer.isLocal {
+            local.counters.add(.local)
+        }
         return answer
     }
 
@@ -25,10 +27,13 @@ struct RateLimitClient: Sendable {
         let now = cluster.milliseconds
         var request = request
         switch local.lookUp(request, id, now: now) {
-        case .denied(let denial): return denial
-        case .askOwner(let lastSeen): request.lastSeen = lastSeen
+        case .denied(let denial):
+            return denial
+        case .askOwner(let lastSeen):
+            request.lastSeen = lastSeen
         }
-        let key = cache.key(withUnsafeBytes(of: id.bigEndian) { Array($0) }), routing = cluster.routing
+        let key = cache.key(withUnsafeBytes(of: id.bigEndian) { Array($0) })
+        let routing = cluster.routing
         let owner = routing.owner(key.hash) ?? routing.me
         if local.mayAsk(owner, placement: routing.digest, timeout: cluster.callTimeout) {
             do {
@@ -39,7 +44,8 @@ struct RateLimitClient: Sendable {
                 if local.recordFailure(of: owner, placement: routing.digest) {
                     cluster.logger.warning(
                         "Rate limiter cannot reach a key's owner; counting locally until the owner responds",
-                        metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"])
+                        metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
+                    )
                 }
             }
         }
@@ -60,7 +66,9 @@ struct RateLimitClient: Sendable {
 
     private func ask(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
         try await Deadline.limit(to: cache.prepare()) {
-            if let answer = try await askOwner(key, request) { return answer }
+            if let answer = try await askOwner(key, request) {
+                return answer
+            }
             // The unstructured task ignores cancellation, which would leave the outcome of the update unknown.
             return try await Task { try await update(key, request) }.value
         }
@@ -76,27 +84,40 @@ struct RateLimitClient: Sendable {
 
     /// Returns nil if the owner does not support the request.
     private func askOwner(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer? {
-        let client = KeyClient(cluster: cluster), strategy = PrimaryBackupCache(cache: cache)
+        let client = KeyClient(cluster: cluster)
+        let strategy = PrimaryBackupCache(cache: cache)
         // Like a write, the request is sent again if the owner crashes before it responds. That can count one request twice, which is
         // safer than not counting it. For the same reason, a refund is not sent again.
         return try await client.run(request.isRefund ? .update : .write, key.hash) {
-            step, routing, deadline -> KeyClient.Attempt<RateLimitAnswer?> in
+            step,
+            routing,
+            deadline -> KeyClient.Attempt<RateLimitAnswer?> in
             guard case .send(let owner) = step, owner != routing.me else {
-                if let answer = RateLimitServer.take(request, key: key, in: cache) { return .done(answer) }
+                if let answer = RateLimitServer.take(request, key: key, in: cache) {
+                    return .done(answer)
+                }
                 return .failed(.refused(hasSamePlacement: true), strategy.notServingError)
             }
             let message = cache.message(.takeFromRateLimit, key: key.bytes, body: request.bytes)
             let response = await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
             switch response {
             case .body(let bytes):
-                guard let answer = RateLimitAnswer(bytes) else { throw cache.error(of: .rejected(.malformed), from: owner) }
+                guard let answer = RateLimitAnswer(bytes) else {
+                    throw cache.error(of: .rejected(.malformed), from: owner)
+                }
                 // Only an owner that predates refunds denies one.
-                if request.isRefund, !answer.isAllowed { return .done(nil) }
+                if request.isRefund, !answer.isAllowed {
+                    return .done(nil)
+                }
                 return .done(answer)
-            case .rejected(.unsupported): return .done(nil)
-            case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), strategy.notServingError)
-            case .unanswered(.timedOut): throw EngineError(.peerUnreachable, "The key's owner (peer \(owner)) did not respond in time.")
-            default: return try strategy.unanswered(response, by: owner, mayHaveWritten: true)
+            case .rejected(.unsupported):
+                return .done(nil)
+            case .notOwner(let placement):
+                return .failed(client.refused(under: placement, by: owner, routing), strategy.notServingError)
+            case .unanswered(.timedOut):
+                throw EngineError(.peerUnreachable, "The key's owner (peer \(owner)) did not respond in time.")
+            default:
+                return try strategy.unanswered(response, by: owner, mayHaveWritten: true)
             }
         }
     }

@@ -8,10 +8,13 @@ final class RateLimitServer: Plugin, MetricSource {
 
     let limiters = NamedStates<LocalCounts>()
     let firstSettings = FirstSettings(
-        warning: "Rate limiters with the same name have different settings, which can reset their counts; give each limiter its own name")
+        warning: "Rate limiters with the same name have different settings, which can reset their counts; give each limiter its own name"
+    )
     private let callers: RemoteCallers
 
-    init(callers: RemoteCallers) { self.callers = callers }
+    init(callers: RemoteCallers) {
+        self.callers = callers
+    }
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .takeFromRateLimit = message.request else { return false }
@@ -36,9 +39,12 @@ final class RateLimitServer: Plugin, MetricSource {
             let (answer, content) = RateWindow.take(request, from: cache.storedValue(key), now: cache.cluster.milliseconds)
             guard let content else { return answer }
             switch cache.owner.writeNow(KeyOwner.Write(content: content, versionedValue: seen), to: key).step {
-            case .replicate: return answer
-            case .conflict, .superseded, .tooLate: continue
-            case .refuse: return nil
+            case .replicate:
+                return answer
+            case .conflict, .superseded, .tooLate:
+                continue
+            case .refuse:
+                return nil
             }
         }
         return nil

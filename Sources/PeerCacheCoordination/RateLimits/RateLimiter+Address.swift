@@ -9,7 +9,9 @@ extension RateLimiter where Key == String {
     /// - Parameter address: One IP address, from a source that clients cannot forge. Surrounding whitespace and a port are ignored.
     public static func key(forAddress address: String?) -> String {
         guard let address, let parsed = try? SocketAddress(ipAddress: host(in: address), port: 0) else { return "" }
-        guard case .v6 = parsed else { return parsed.ipAddress ?? "" }
+        guard case .v6 = parsed else {
+            return parsed.ipAddress ?? ""
+        }
         // These bytes of `sockaddr_in6` are `sin6_addr`. Naming the field would require importing one of NIO's internal C modules.
         let bytes = parsed.withSockAddr { Array(UnsafeRawBufferPointer(start: $0, count: $1).dropFirst(8).prefix(16)) }
         // A dual-stack listener reports IPv4 clients as ::ffff:a.b.c.d. Those addresses all have the same first 64 bits.

@@ -25,8 +25,12 @@ public struct RateLimiter<Key: CacheKey>: Sendable {
     public func take(_ key: Key, cost: Int = 1) async -> RateLimitDecision {
         let answer = await client.take(hash(of: key), request(cost: UInt64(clamping: cost)))
         return RateLimitDecision(
-            isAllowed: answer.isAllowed, remaining: max(0, limit - Int(clamping: answer.count)),
-            resetAfter: .milliseconds(answer.millisecondsLeft), isLocal: answer.isLocal, costExceedsLimit: cost > limit)
+            isAllowed: answer.isAllowed,
+            remaining: max(0, limit - Int(clamping: answer.count)),
+            resetAfter: .milliseconds(answer.millisecondsLeft),
+            isLocal: answer.isLocal,
+            costExceedsLimit: cost > limit
+        )
     }
 
     /// Gives back the cost of an allowed request, for example after a successful login if only failures should count.
@@ -51,7 +55,9 @@ public struct RateLimiter<Key: CacheKey>: Sendable {
         await client.refund(hash(of: key), request(cost: .max))
     }
 
-    private func hash(of key: Key) -> UInt64 { key.withKeyBytes { client.cache.secret.hash($0) } }
+    private func hash(of key: Key) -> UInt64 {
+        key.withKeyBytes { client.cache.secret.hash($0) }
+    }
 
     private func request(cost: UInt64) -> RateLimitRequest {
         RateLimitRequest(limit: UInt64(limit), period: UInt64(period.millisecondsRoundedUp), cost: cost)
@@ -92,7 +98,11 @@ extension CachePeer {
     ///   - memoryMax: The most memory that the counts may use in each peer's store. Defaults to 1/32 of the peer's `memory`, but at least
     ///     1 MiB. If the counts need more, the limiter forgets keys that have not been used recently.
     public func rateLimiter<Key: CacheKey>(
-        _ name: String, key: Key.Type, limit: Int, per period: Duration, memoryMax: CachePeerConfiguration.ByteCount? = nil
+        _ name: String,
+        key: Key.Type,
+        limit: Int,
+        per period: Duration,
+        memoryMax: CachePeerConfiguration.ByteCount? = nil
     ) -> RateLimiter<Key> {
         let validPeriod = min(max(period, .milliseconds(1)), .milliseconds(RateLimitRequest.periodMax))
         let periodProblem = period == validPeriod ? nil : "the period is \(period); use 1 ms...365 days"

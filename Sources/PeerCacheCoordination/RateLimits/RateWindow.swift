@@ -29,7 +29,9 @@ extension RateLimitRequest {
 
     init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= Self.shortSize else { return nil }
-        func field(_ index: Int) -> UInt64 { UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self)) }
+        func field(_ index: Int) -> UInt64 {
+            UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self))
+        }
         self.init(limit: field(0), period: field(1), cost: field(2))
         guard 1...Self.periodMax ~= period else { return nil }
         guard bytes.count >= Self.fullSize else { return }
@@ -80,13 +82,19 @@ struct RateWindow: Sendable {
     mutating func take(_ request: RateLimitRequest, now: UInt64) -> RateLimitAnswer {
         // The start can lie in the future if it was recorded by a peer whose clock is ahead.
         var age = now - min(now, start)
-        if count == 0 || age >= request.period { (start, count, age) = (now, 0, 0) }
+        if count == 0 || age >= request.period {
+            start = now
+            count = 0
+            age = 0
+        }
         if request.isRefund {
             count -= min(count, request.refund)
             return RateLimitAnswer(isAllowed: true, count: count, millisecondsLeft: request.period - age)
         }
         let isAllowed = request.cost <= request.limit - min(count, request.limit)
-        if isAllowed { count += request.cost }
+        if isAllowed {
+            count += request.cost
+        }
         return RateLimitAnswer(isAllowed: isAllowed, count: count, millisecondsLeft: request.period - age)
     }
 
@@ -95,13 +103,17 @@ struct RateWindow: Sendable {
     static func take(_ request: RateLimitRequest, from stored: FoundValue?, now: UInt64) -> (RateLimitAnswer, Content?) {
         var window = RateWindow(start: min(request.lastSeen.start, now), count: request.lastSeen.count)
         var bytes = stored?.bytes
-        if let (start, count) = bytes?.readMultipleIntegers(as: (UInt64, UInt64).self) { window = RateWindow(start: start, count: count) }
+        if let (start, count) = bytes?.readMultipleIntegers(as: (UInt64, UInt64).self) {
+            window = RateWindow(start: start, count: count)
+        }
         let answer = window.take(request, now: now)
         // A refund is stored even if it leaves a count of zero. Otherwise, the next caller would restore the count that it last saw.
         let isChanged = request.isRefund || (answer.isAllowed && request.cost > 0)
         // The entry must last as long as the window. It does not if it was evicted, or if a deploy has made the period longer.
         let outlastsEntry = window.count > 0 && (stored?.ttlMilliseconds ?? 0) < answer.millisecondsLeft
-        guard isChanged || outlastsEntry else { return (answer, nil) }
+        guard isChanged || outlastsEntry else {
+            return (answer, nil)
+        }
         var buffer = ByteBufferAllocator().buffer(capacity: 16)
         buffer.writeMultipleIntegers(window.start, window.count)
         // The store can expire an entry up to one tick early, which would end the window too soon.

@@ -12,12 +12,16 @@ package struct SlotSet: Hashable, Sendable {
     private static let none = [UInt64](repeating: 0, count: Slot.count / 64)
 
     /// Creates an empty set without allocating.
-    package init() { words = Self.none }
+    package init() {
+        words = Self.none
+    }
 
     /// Decodes a set. An empty buffer is the empty set. Returns `nil` for any other length than ``byteCount``.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         self.init()
-        if bytes.isEmpty { return }
+        if bytes.isEmpty {
+            return
+        }
         guard bytes.count == Self.byteCount else { return nil }
         for position in words.indices {
             words[position] = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: position * 8, as: UInt64.self))
@@ -27,14 +31,18 @@ package struct SlotSet: Hashable, Sendable {
 
     package init(_ slots: some Sequence<Slot>) {
         self.init()
-        for slot in slots { insert(slot) }
+        for slot in slots {
+            insert(slot)
+        }
     }
 
     package var isEmpty: Bool { count == 0 }
 
     /// The wire encoding, which has no bytes if the set is empty.
     package var bytes: [UInt8] {
-        if isEmpty { return [] }
+        if isEmpty {
+            return []
+        }
         return [UInt8](unsafeUninitializedCapacity: Self.byteCount) { buffer, initialized in
             let bytes = UnsafeMutableRawBufferPointer(buffer)
             for (position, word) in words.enumerated() {
@@ -44,10 +52,14 @@ package struct SlotSet: Hashable, Sendable {
         }
     }
 
-    package func contains(_ slot: Slot) -> Bool { words[slot.index >> 6] >> UInt64(slot.index & 63) & 1 == 1 }
+    package func contains(_ slot: Slot) -> Bool {
+        words[slot.index >> 6] >> UInt64(slot.index & 63) & 1 == 1
+    }
 
     package mutating func insert(_ slot: Slot) {
-        if contains(slot) { return }
+        if contains(slot) {
+            return
+        }
         words[slot.index >> 6] = words[slot.index >> 6] | 1 << UInt64(slot.index & 63)
         count += 1
     }
@@ -59,11 +71,17 @@ package struct SlotSet: Hashable, Sendable {
     }
 
     package mutating func formUnion(_ other: SlotSet) {
-        if isEmpty { self = other } else if !other.isEmpty { combine(other) { $0 | $1 } }
+        if isEmpty {
+            self = other
+        } else if !other.isEmpty {
+            combine(other) { $0 | $1 }
+        }
     }
 
     package mutating func subtract(_ other: SlotSet) {
-        if !isEmpty, !other.isEmpty { combine(other) { $0 & ~$1 } }
+        if !isEmpty, !other.isEmpty {
+            combine(other) { $0 & ~$1 }
+        }
     }
 
     package func union(_ other: SlotSet) -> SlotSet {
@@ -79,7 +97,9 @@ package struct SlotSet: Hashable, Sendable {
     }
 
     package func intersection(_ other: SlotSet) -> SlotSet {
-        if isEmpty || other.isEmpty { return SlotSet() }
+        if isEmpty || other.isEmpty {
+            return SlotSet()
+        }
         var result = self
         result.combine(other) { $0 & $1 }
         return result
@@ -101,10 +121,14 @@ package struct SlotSet: Hashable, Sendable {
         var slots: [Slot] = []
         slots.reserveCapacity(limit)
         for (position, word) in words.enumerated() {
-            if slots.count == limit { break }
+            if slots.count == limit {
+                break
+            }
             var rest = word
             while rest != 0, slots.count < limit {
-                if let slot = Slot(index: position << 6 | rest.trailingZeroBitCount) { slots.append(slot) }
+                if let slot = Slot(index: position << 6 | rest.trailingZeroBitCount) {
+                    slots.append(slot)
+                }
                 rest &= rest - 1
             }
         }

@@ -13,7 +13,9 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
     @inlinable package var count: Int { keyStorage.count }
     @inlinable package var isEmpty: Bool { keyStorage.isEmpty }
 
-    @inlinable package func makeIterator() -> Zip2Sequence<[Key], [Value]>.Iterator { zip(keyStorage, valueStorage).makeIterator() }
+    @inlinable package func makeIterator() -> Zip2Sequence<[Key], [Value]>.Iterator {
+        zip(keyStorage, valueStorage).makeIterator()
+    }
 
     @inlinable package subscript(_ key: Key) -> Value? {
         get { index(of: key).map { valueStorage[$0] } }
@@ -21,14 +23,16 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
             let index = position(of: key)
             let exists = index < keyStorage.count && keyStorage[index] == key
             switch (exists, newValue) {
-            case (true, let value?): valueStorage[index] = value
+            case (true, let value?):
+                valueStorage[index] = value
             case (false, let value?):
                 keyStorage.insert(key, at: index)
                 valueStorage.insert(value, at: index)
             case (true, nil):
                 keyStorage.remove(at: index)
                 valueStorage.remove(at: index)
-            case (false, nil): break
+            case (false, nil):
+                break
             }
         }
     }
@@ -50,7 +54,9 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
         return body(&valueStorage[index])
     }
 
-    @inlinable package func contains(_ key: Key) -> Bool { index(of: key) != nil }
+    @inlinable package func contains(_ key: Key) -> Bool {
+        index(of: key) != nil
+    }
 
     @inlinable func index(of key: Key) -> Int? {
         let index = position(of: key)
@@ -58,7 +64,9 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
     }
 
     @inlinable package mutating func updateAll(_ change: (Key, inout Value) -> Void) {
-        for index in keyStorage.indices { change(keyStorage[index], &valueStorage[index]) }
+        for index in keyStorage.indices {
+            change(keyStorage[index], &valueStorage[index])
+        }
     }
 
     @inlinable package mutating func removeAll(where shouldRemove: (Key, Value) -> Bool) {
@@ -69,17 +77,24 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
     }
 
     /// Returns the index of the first key that is not less than `key`.
-    @inlinable package func position(of key: Key) -> Int { keyStorage.partitioningIndex { $0 >= key } }
+    @inlinable package func position(of key: Key) -> Int {
+        keyStorage.partitioningIndex { $0 >= key }
+    }
 }
 
 extension RandomAccessCollection where Index == Int {
     /// Returns the first index whose element satisfies the predicate, or `endIndex`, in O(log n). All matching elements must come last.
     @inlinable
     package func partitioningIndex(where isInSecondPart: (Element) -> Bool) -> Int {
-        var low = startIndex, high = endIndex
+        var low = startIndex
+        var high = endIndex
         while low < high {
             let middle = low + (high - low) / 2
-            if isInSecondPart(self[middle]) { high = middle } else { low = middle + 1 }
+            if isInSecondPart(self[middle]) {
+                high = middle
+            } else {
+                low = middle + 1
+            }
         }
         return low
     }

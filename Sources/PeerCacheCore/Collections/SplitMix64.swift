@@ -3,7 +3,9 @@
 package struct SplitMix64: RandomNumberGenerator, Sendable {
     @usableFromInline var state: UInt64
 
-    @inlinable package init(seed: UInt64) { state = seed }
+    @inlinable package init(seed: UInt64) {
+        state = seed
+    }
 
     @inlinable package mutating func next() -> UInt64 {
         state &+= 0x9E37_79B9_7F4A_7C15
@@ -14,7 +16,9 @@ package struct SplitMix64: RandomNumberGenerator, Sendable {
     }
 
     /// Returns a uniformly distributed number in `0..<count`, or 0 if `count` is less than 1.
-    @inlinable package mutating func below(_ count: Int) -> Int { count <= 1 ? 0 : Int.random(in: 0..<count, using: &self) }
+    @inlinable package mutating func below(_ count: Int) -> Int {
+        count <= 1 ? 0 : Int.random(in: 0..<count, using: &self)
+    }
 
     /// Returns a uniformly distributed duration of up to `limit`, in whole nanoseconds, or zero if `limit` is negative.
     @inlinable package mutating func duration(upTo limit: Duration) -> Duration {

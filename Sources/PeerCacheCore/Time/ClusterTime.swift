@@ -48,16 +48,22 @@ package struct ClusterTime: Sendable {
     }
 
     private init(offset: Int64, startedAt: Int64, now: Int64) {
-        (self.offset, self.startedAt, lastAdjustedAt) = (offset, startedAt, now)
+        self.offset = offset
+        self.startedAt = startedAt
+        lastAdjustedAt = now
     }
 
     // MARK: Readings
 
     @inline(__always)
-    private func milliseconds(at nanoseconds: Int64) -> UInt64 { UInt64(max(0, nanoseconds / 1_000_000 &+ offset)) }
+    private func milliseconds(at nanoseconds: Int64) -> UInt64 {
+        UInt64(max(0, nanoseconds / 1_000_000 &+ offset))
+    }
 
     /// Returns the current reading of the hybrid logical clock, without advancing it.
-    package func reading(at now: Int64) -> UInt64 { hybridClock.reading(wallMilliseconds: milliseconds(at: now)) }
+    package func reading(at now: Int64) -> UInt64 {
+        hybridClock.reading(wallMilliseconds: milliseconds(at: now))
+    }
 
     /// Returns a new reading that is higher than `clock` and all earlier readings of this peer.
     package mutating func nextReading(above clock: UInt64, at now: Int64) -> UInt64 {
@@ -65,7 +71,9 @@ package struct ClusterTime: Sendable {
     }
 
     /// Advances the time by the duration of a machine suspension, because the monotonic clock stops while the machine is suspended.
-    package mutating func addSuspendedTime(milliseconds: Int64) { offset &+= milliseconds }
+    package mutating func addSuspendedTime(milliseconds: Int64) {
+        offset &+= milliseconds
+    }
 
     // MARK: Other peers
 
@@ -82,11 +90,15 @@ package struct ClusterTime: Sendable {
     /// clock to drag the cluster along. Each step is also capped, so that entries do not all expire at once after an idle period.
     /// - Returns: `false`, without changing anything, if the reading is too far ahead.
     package mutating func merge(_ reading: UInt64, at now: Int64) -> Bool {
-        let local = milliseconds(at: now), milliseconds = now / 1_000_000
+        let local = milliseconds(at: now)
+        let milliseconds = now / 1_000_000
         guard hybridClock.merge(reading, wallMilliseconds: local, offsetMillisecondsMax: Self.offsetMillisecondsMax) else { return false }
         let ahead = Int64(clamping: HybridLogicalClock.milliseconds(of: reading)) &- Int64(clamping: local)
         let step = min(ahead, (milliseconds &- lastAdjustedAt) / 1000, Self.stepMillisecondsMax)
-        if step > 0 { (offset, lastAdjustedAt) = (offset &+ step, milliseconds) }
+        if step > 0 {
+            offset = offset &+ step
+            lastAdjustedAt = milliseconds
+        }
         return true
     }
 
@@ -97,11 +109,19 @@ package struct ClusterTime: Sendable {
     ///   - delay: The longest time that the hello may have been in transit, in milliseconds.
     ///   - wall: Returns this machine's wall-clock time, in milliseconds since 1970.
     package mutating func handleHello(
-        _ peer: PeerID, _ reading: UInt64, weight remoteWeight: Int, members: Int, delay: UInt64 = 0, at now: Int64, wall: () -> UInt64
+        _ peer: PeerID,
+        _ reading: UInt64,
+        weight remoteWeight: Int,
+        members: Int,
+        delay: UInt64 = 0,
+        at now: Int64,
+        wall: () -> UInt64
     ) -> HandshakeResult {
-        let local = milliseconds(at: now), remote = HybridLogicalClock.milliseconds(of: reading)
+        let local = milliseconds(at: now)
+        let remote = HybridLogicalClock.milliseconds(of: reading)
         let localWeight = weight(members: members, at: now)
-        let isAhead = Self.exceedsMaxOffset(remote, above: local), isBehind = Self.exceedsMaxOffset(local, above: remote &+ delay)
+        let isAhead = Self.exceedsMaxOffset(remote, above: local)
+        let isBehind = Self.exceedsMaxOffset(local, above: remote &+ delay)
         guard remote > 0, isAhead || isBehind else {
             _ = merge(reading, at: now)
             return .accepted
@@ -112,7 +132,9 @@ package struct ClusterTime: Sendable {
         }
         if localWeight == 0 {
             // If both peers have just started, the peer that is behind adopts the later time, because moving forwards loses no data.
-            if remoteWeight > 0 || isAhead { return adoptTime(to: remote, at: now) }
+            if remoteWeight > 0 || isAhead {
+                return adoptTime(to: remote, at: now)
+            }
         } else if hasPersistentDisagreement(peer, at: now), remoteWeight > localWeight || remoteWeight == localWeight && wallAgrees() {
             return adoptTime(to: remote, at: now)
         }
@@ -149,5 +171,7 @@ package struct ClusterTime: Sendable {
         return now &- disagreement.since >= Self.disagreementMilliseconds
     }
 
-    private static func exceedsMaxOffset(_ one: UInt64, above other: UInt64) -> Bool { one > other && one - other > offsetMillisecondsMax }
+    private static func exceedsMaxOffset(_ one: UInt64, above other: UInt64) -> Bool {
+        one > other && one - other > offsetMillisecondsMax
+    }
 }

@@ -20,7 +20,9 @@ package struct DurationBuckets: Sendable {
     /// Returns the bucket for a duration in nanoseconds. A linear search is enough, because most durations are in the first buckets.
     package func index(of duration: Int64) -> Int {
         var index = 0
-        while index < nanoseconds.count, duration > nanoseconds[index] { index += 1 }
+        while index < nanoseconds.count, duration > nanoseconds[index] {
+            index += 1
+        }
         return index
     }
 }

@@ -12,10 +12,14 @@ package struct HybridLogicalClock: Sendable {
     package static let millisecondsMax: UInt64 = (1 << 48) - 1
 
     /// Returns a reading's time in milliseconds since 1970. The reading's counter is dropped.
-    @inlinable package static func milliseconds(of reading: UInt64) -> UInt64 { reading >> 16 }
+    @inlinable package static func milliseconds(of reading: UInt64) -> UInt64 {
+        reading >> 16
+    }
 
     /// Converts a time or a duration from milliseconds to the format of a reading, with a counter of zero.
-    package static func reading(atMilliseconds milliseconds: UInt64) -> UInt64 { min(milliseconds, millisecondsMax) << 16 }
+    package static func reading(atMilliseconds milliseconds: UInt64) -> UInt64 {
+        min(milliseconds, millisecondsMax) << 16
+    }
 
     /// Returns a new reading that is higher than all earlier readings. Its time is at least `wallMilliseconds` (milliseconds since 1970).
     package mutating func tick(wallMilliseconds: UInt64) -> UInt64 {
@@ -31,7 +35,9 @@ package struct HybridLogicalClock: Sendable {
     }
 
     /// Returns the current reading without advancing the clock.
-    package func reading(wallMilliseconds: UInt64) -> UInt64 { max(last, Self.reading(atMilliseconds: wallMilliseconds)) }
+    package func reading(wallMilliseconds: UInt64) -> UInt64 {
+        max(last, Self.reading(atMilliseconds: wallMilliseconds))
+    }
 
     /// Merges another peer's reading. If the reading is more than `offsetMillisecondsMax` ahead of the wall clock, this changes nothing and
     /// returns `false`. The limit keeps one faulty clock from dragging the cluster along.

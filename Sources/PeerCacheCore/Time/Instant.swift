@@ -27,9 +27,17 @@ package struct Instant: Hashable, Comparable, Sendable {
         return .nanoseconds(overflow ? .max : difference)
     }
 
-    @inlinable package static func < (left: Instant, right: Instant) -> Bool { left.nanoseconds < right.nanoseconds }
-    @inlinable package static func == (left: Instant, right: Instant) -> Bool { left.nanoseconds == right.nanoseconds }
-    @inlinable package func hash(into hasher: inout Hasher) { hasher.combine(nanoseconds) }
+    @inlinable package static func < (left: Instant, right: Instant) -> Bool {
+        left.nanoseconds < right.nanoseconds
+    }
+
+    @inlinable package static func == (left: Instant, right: Instant) -> Bool {
+        left.nanoseconds == right.nanoseconds
+    }
+
+    @inlinable package func hash(into hasher: inout Hasher) {
+        hasher.combine(nanoseconds)
+    }
 }
 
 extension Duration {
@@ -37,7 +45,9 @@ extension Duration {
     @inlinable package var nanosecondsSaturating: Int64 {
         let (seconds, attoseconds) = components
         let (scaled, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        if overflow { return seconds < 0 ? -.max : .max }
+        if overflow {
+            return seconds < 0 ? -.max : .max
+        }
         let (sum, overflowed) = scaled.addingReportingOverflow(attoseconds / 1_000_000_000)
         return overflowed ? (seconds < 0 ? -.max : .max) : sum
     }

@@ -6,10 +6,14 @@ package struct Jitter: Hashable, Sendable {
     package static let none = Jitter(scaledFraction: 0)
 
     /// Creates a jitter from a fraction, which is clamped to `0..<1`.
-    package init(_ fraction: Double) { self.init(scaledFraction: UInt64(max(0, min(fraction, 1)) * 65_536)) }
+    package init(_ fraction: Double) {
+        self.init(scaledFraction: UInt64(max(0, min(fraction, 1)) * 65_536))
+    }
 
     /// Creates a jitter from a fraction in units of 1/65,536, which is capped at 65,535.
-    package init(scaledFraction: UInt64) { self.scaledFraction = min(scaledFraction, 65_535) }
+    package init(scaledFraction: UInt64) {
+        self.scaledFraction = min(scaledFraction, 65_535)
+    }
 
     /// Shortens `ttl` by a pseudorandom fraction below ``scaledFraction``. The key's `hash` and the write's approximate time are the seed.
     package func shorten(_ ttl: Duration, hash: UInt64, clock: UInt64) -> Duration {

@@ -4,7 +4,11 @@ package struct AuditSchedule: Hashable, Sendable {
     package var keys: Int
     package var grace: Duration
 
-    package init(interval: Duration, keys: Int, grace: Duration) { (self.interval, self.keys, self.grace) = (interval, keys, grace) }
+    package init(interval: Duration, keys: Int, grace: Duration) {
+        self.interval = interval
+        self.keys = keys
+        self.grace = grace
+    }
 }
 
 /// Compares a sample of one cache's recently read entries with the data source, and removes the stale ones (`protocol.md, "Audits"`).
@@ -15,7 +19,8 @@ package struct AuditSchedule: Hashable, Sendable {
 package final class Auditor: Sendable {
     /// The results of the audits in some period.
     package struct Summary: Sendable {
-        package var checked = 0, stale = 0
+        package var checked = 0
+        package var stale = 0
         /// The age of the oldest stale entry when it was found.
         package var oldestMilliseconds: UInt64 = 0
     }
@@ -48,7 +53,8 @@ package final class Auditor: Sendable {
     package static let keysMax = 1024
     /// No further keys are checked while the suspects' source values take up this many bytes.
     private static let suspectBytesMax = 4 << 20
-    private static let periodMilliseconds: UInt64 = 600_000, periodCount: UInt64 = 6
+    private static let periodMilliseconds: UInt64 = 600_000
+    private static let periodCount: UInt64 = 6
     /// How often a suspect is checked again because its source has changed since the previous load.
     private static let retriesMax = 3
     /// This exceeds a second, so that a value that contains the time in seconds never appears to be stable.
@@ -62,19 +68,25 @@ package final class Auditor: Sendable {
     private let state = Lock(State())
     private let hasWarnedOfChangingSource = Atomic(false)
 
-    init(_ schedule: AuditSchedule) { self.schedule = schedule }
+    init(_ schedule: AuditSchedule) {
+        self.schedule = schedule
+    }
 
     /// Records a read of a key that this peer owns. This takes no lock, and writes nothing if the key is already in the table.
     package func recordRead(_ keyHash: UInt64) {
         let hash = UInt32(keyHash >> 32)
-        let cell = recentReads.base + Int((hash &* multiplier.load(ordering: .relaxed)) >> 22), word = 1 << 32 | UInt64(hash)
-        if cell.pointee.load(ordering: .relaxed) != word { cell.pointee.store(word, ordering: .relaxed) }
+        let cell = recentReads.base + Int((hash &* multiplier.load(ordering: .relaxed)) >> 22)
+        let word = 1 << 32 | UInt64(hash)
+        if cell.pointee.load(ordering: .relaxed) != word {
+            cell.pointee.store(word, ordering: .relaxed)
+        }
     }
 
     /// Returns the results of about the hour before `now`, which is in milliseconds since 1970.
     package func summary(now: UInt64) -> Summary {
         state.withLock(\.periods).filter { $0.number + Self.periodCount > now / Self.periodMilliseconds }.reduce(into: Summary()) {
-            ($0.checked, $0.stale) = ($0.checked + $1.summary.checked, $0.stale + $1.summary.stale)
+            $0.checked = $0.checked + $1.summary.checked
+            $0.stale = $0.stale + $1.summary.stale
             $0.oldestMilliseconds = max($0.oldestMilliseconds, $1.summary.oldestMilliseconds)
         }
     }
@@ -88,7 +100,9 @@ package final class Auditor: Sendable {
             state.suspects.removeFirst(suspects.count)
             // Subtract with overflow, so that a round also starts if the clock has moved backwards.
             let isRoundDue = now &- state.lastRoundAt >= UInt64(schedule.interval.millisecondsRoundedUp)
-            if isRoundDue { state.lastRoundAt = now }
+            if isRoundDue {
+                state.lastRoundAt = now
+            }
             // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
             let sweeps = isRoundDue && cache.dependencyNode.hasDependents
             let hashes = isRoundDue ? takeSample(of: sweeps ? schedule.keys / 2 : schedule.keys, from: &state.cursor) : []
@@ -97,22 +111,37 @@ package final class Auditor: Sendable {
         }
         guard let (suspects, hashes, sweepCount) = work else { return }
         let task = cache.cluster.tasks.start {
-            for suspect in suspects { await self.confirm(suspect, in: cache) }
+            for suspect in suspects {
+                await self.confirm(suspect, in: cache)
+            }
             for hash in hashes {
-                for key in cache.store.cachedKeys(of: cache.index, hashes: hash...hash) { await self.check(cache.key(key), in: cache) }
+                for key in cache.store.cachedKeys(of: cache.index, hashes: hash...hash) {
+                    await self.check(cache.key(key), in: cache)
+                }
             }
             var cursor = self.state.withLock(\.sweepCursor)
-            for key in cache.ownedKeys(upTo: sweepCount, from: &cursor) { await self.check(key, in: cache) }
-            self.state.withLock { ($0.sweepCursor, $0.isRunning) = (cursor, false) }
+            for key in cache.ownedKeys(upTo: sweepCount, from: &cursor) {
+                await self.check(key, in: cache)
+            }
+            self.state.withLock {
+                $0.sweepCursor = cursor
+                $0.isRunning = false
+            }
         }
-        if task == nil { state.withLock { $0.isRunning = false } }
+        if task == nil {
+            state.withLock { $0.isRunning = false }
+        }
     }
 
     private func takeSample(of count: Int, from cursor: inout Int) -> [UInt32] {
-        var hashes: [UInt32] = [], seen: Set<UInt32> = []
+        var hashes: [UInt32] = []
+        var seen: Set<UInt32> = []
         for _ in 0..<Self.keysMax where hashes.count < count {
-            let word = recentReads.base[cursor].exchange(0, ordering: .relaxed), hash = UInt32(truncatingIfNeeded: word)
-            if word != 0, seen.insert(hash).inserted { hashes.append(hash) }
+            let word = recentReads.base[cursor].exchange(0, ordering: .relaxed)
+            let hash = UInt32(truncatingIfNeeded: word)
+            if word != 0, seen.insert(hash).inserted {
+                hashes.append(hash)
+            }
             cursor = (cursor + 1) % Self.keysMax
         }
         multiplier.store(multiplier.load(ordering: .relaxed) &* 0x9E37_79B1, ordering: .relaxed)
@@ -120,7 +149,8 @@ package final class Auditor: Sendable {
     }
 
     private func check(_ key: HashedKey, in cache: UntypedCache) async {
-        let placement = cache.cluster.routing.digest, suspects = state.withLock(\.suspects)
+        let placement = cache.cluster.routing.digest
+        let suspects = state.withLock(\.suspects)
         guard suspects.count < Self.keysMax, !suspects.contains(where: { $0.key.hash == key.hash }),
             suspects.reduce(0, { $0 + ($1.source.bytes?.capacity ?? 0) }) < Self.suspectBytesMax,
             let entry = await cache.ownedEntry(key), let source = try? await cache.readSource(key)
@@ -143,7 +173,8 @@ package final class Auditor: Sendable {
     }
 
     private func confirm(_ suspect: Suspect, in cache: UntypedCache) async {
-        let key = suspect.key, cluster = cache.cluster
+        let key = suspect.key
+        let cluster = cache.cluster
         // Invalidations can be delayed by a change of membership, so the grace period counts only if there was none.
         func unchangedEntry() async -> AuditedEntry? {
             await cache.ownedEntry(key).flatMap { $0.stamp == suspect.stamp && cluster.routing.digest == suspect.placement ? $0 : nil }
@@ -172,27 +203,34 @@ package final class Auditor: Sendable {
             Audit removed a cached value whose source differs on every load; invalidate the key wherever its data changes, \
             or leave load times and random properties out of the value's `==`
             """,
-            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(cache.describe(key))"])
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(cache.describe(key))"]
+        )
     }
 
     private func removeStale(_ entry: AuditedEntry, of key: HashedKey, in cache: UntypedCache) async {
         let cluster = cache.cluster
         let age = cluster.ageMilliseconds(of: entry.stamp)
         await cache.invalidate(key.bytes)
-        updateSummary(now: cluster.milliseconds) { ($0.stale, $0.oldestMilliseconds) = ($0.stale + 1, max($0.oldestMilliseconds, age)) }
+        updateSummary(now: cluster.milliseconds) {
+            $0.stale = $0.stale + 1
+            $0.oldestMilliseconds = max($0.oldestMilliseconds, age)
+        }
         cluster.logger.warning(
             "Audit removed a cached value that differed from the data source; invalidate the key wherever its data changes",
             metadata: [
                 LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(cache.describe(key))",
                 LogKey.reason.rawValue: "cached \(age / 1000) s ago",
-            ])
+            ]
+        )
         cache.counters.add(.auditStale)
     }
 
     private func updateSummary(now: UInt64, _ change: (inout Summary) -> Void) {
         state.withLock { state in
             let number = now / Self.periodMilliseconds
-            if state.periods.last?.number != number { state.periods = state.periods.suffix(Int(Self.periodCount)) + [(number, Summary())] }
+            if state.periods.last?.number != number {
+                state.periods = state.periods.suffix(Int(Self.periodCount)) + [(number, Summary())]
+            }
             change(&state.periods[state.periods.count - 1].summary)
         }
     }

@@ -11,9 +11,13 @@ extension UntypedCache {
     package func ownedEntry(_ key: HashedKey) async -> AuditedEntry? {
         guard cluster.routing.isOwned(key.hash), !pendingRemovals.covers(key, of: self) else { return nil }
         // The owner of a key in a strict cache may have missed a write, so ask a quorum.
-        if votes != nil { return (try? await consistency.readCached(key)).map { AuditedEntry(bytes: $0.bytes, stamp: $0.stamp) } }
+        if votes != nil {
+            return (try? await consistency.readCached(key)).map { AuditedEntry(bytes: $0.bytes, stamp: $0.stamp) }
+        }
         guard replicator.isServing(key.hash) else { return nil }
-        if let found = storedValue(key) { return AuditedEntry(bytes: found.bytes, stamp: found.stamp) }
+        if let found = storedValue(key) {
+            return AuditedEntry(bytes: found.bytes, stamp: found.stamp)
+        }
         guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
         return AuditedEntry(bytes: nil, stamp: info.stamp)
     }
@@ -22,9 +26,11 @@ extension UntypedCache {
     /// around. A call visits about 65,536 of the store's entries at most, so it may return fewer keys even if there are more.
     func ownedKeys(upTo count: Int, from cursor: inout UInt32) -> [HashedKey] {
         guard count > 0 else { return [] }
-        let own = store.usage(of: index), all = store.memory
+        let own = store.usage(of: index)
+        let all = store.memory
         let share = min(1, Double(count * copies) / Double(own.entries + 1), 65_536 / Double(all.entries + all.tombstones + 1))
-        let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max))), routing = cluster.routing
+        let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max)))
+        let routing = cluster.routing
         let owned = store.cachedKeys(of: index, hashes: cursor...last).map(key).filter { routing.isOwned($0.hash) }
         let keys = Array(owned.sorted { $0.hash < $1.hash }.prefix(count))
         cursor = (owned.count > count ? UInt32(keys[count - 1].hash >> 32) : last) &+ 1
@@ -36,7 +42,8 @@ extension UntypedCache {
     /// - Returns: `nil` if the cache has no loader, or if the loader's result is not meant to be cached.
     package func readSource(_ key: HashedKey) async throws -> AuditedEntry? {
         guard let loader else { return nil }
-        let stamp = cluster.makeStamp(above: .zero), source = Lock<AuditedEntry?>(nil)
+        let stamp = cluster.makeStamp(above: .zero)
+        let source = Lock<AuditedEntry?>(nil)
         let loadKey = LoadKey(cache: index.value, bytes: key.bytes, placement: stamp.clock)
         let miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: .zero) { [cluster, name] _ in
             do {
@@ -44,19 +51,27 @@ extension UntypedCache {
                     try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, nil) }
                 }
                 guard let result else { return .refused }
-                if result.isStored { source.withLock { $0 = AuditedEntry(bytes: result.value?.bytes, stamp: stamp) } }
+                if result.isStored {
+                    source.withLock { $0 = AuditedEntry(bytes: result.value?.bytes, stamp: stamp) }
+                }
                 return .absent()
-            } catch { return .failed(error) }
+            } catch {
+                return .failed(error)
+            }
         }
         _ = try result(of: await fallbackLoads.load(miss))
         return source.withLock { $0 }
     }
 
     package func differs(_ entry: AuditedEntry, from source: AuditedEntry) -> Bool {
-        guard let cached = entry.bytes, let current = source.bytes, cached != current else { return entry.bytes != source.bytes }
+        guard let cached = entry.bytes, let current = source.bytes, cached != current else {
+            return entry.bytes != source.bytes
+        }
         let versions = [cached, current].map { bytes in bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 } }
         // If the cached value has the higher version, the loader has read a database replica that lags.
-        if types.isVersioned, versions[0] > versions[1] { return false }
+        if types.isVersioned, versions[0] > versions[1] {
+            return false
+        }
         return loader?.areEqual(cached, current) == false
     }
 

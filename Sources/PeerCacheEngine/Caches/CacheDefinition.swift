@@ -16,7 +16,11 @@ package struct CacheDefinition {
     package var hasLaggingSource = false
 
     package init(name: String, options: any CacheSettings, types: CacheTypes, secret: HashSecret, metrics: CacheMetrics) {
-        (self.name, self.options, self.types, self.secret, self.metrics) = (name, options, types, secret, metrics)
+        self.name = name
+        self.options = options
+        self.types = types
+        self.secret = secret
+        self.metrics = metrics
     }
 }
 
@@ -66,7 +70,11 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package private(set) var hostOptions: HostOptions?
 
     package init(key: String, value: String, codec: String, isVersioned: Bool, local: [ObjectIdentifier]) {
-        (self.key, self.value, self.codec, self.isVersioned, self.local) = (key, value, codec, isVersioned, local)
+        self.key = key
+        self.value = value
+        self.codec = codec
+        self.isVersioned = isVersioned
+        self.local = local
     }
 
     /// The types of a cache that treats its keys and values as plain bytes.
@@ -75,7 +83,8 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     /// Returns the types of a *hosted* cache, which is a cache that other peers have registered but this peer has not.
     package static func hosted(fingerprint: UInt32, isVersioned: Bool, options: HostOptions? = nil) -> CacheTypes {
         var types = CacheTypes(key: "bytes", value: "bytes", codec: "of other peers", isVersioned: isVersioned, local: [])
-        (types.hostedFingerprint, types.hostOptions) = (fingerprint, options)
+        types.hostedFingerprint = fingerprint
+        types.hostOptions = options
         return types
     }
 
@@ -84,16 +93,22 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     /// Returns whether a registration with these types takes the place of an existing registration that has the types `others`.
     package func replaces(_ others: CacheTypes) -> Bool {
         // An announcement without options comes from an older peer, and must not erase the options that a newer peer has announced.
-        if isHosted { return others.isHosted && (!hasSameEncoding(as: others) || hostOptions != nil && hostOptions != others.hostOptions) }
+        if isHosted {
+            return others.isHosted && (!hasSameEncoding(as: others) || hostOptions != nil && hostOptions != others.hostOptions)
+        }
         return self != .untyped && (others == .untyped || others.isHosted)
     }
 
     /// Returns whether both caches store their keys and values in the same format.
-    package func hasSameEncoding(as others: CacheTypes) -> Bool { fingerprint == others.fingerprint && isVersioned == others.isVersioned }
+    package func hasSameEncoding(as others: CacheTypes) -> Bool {
+        fingerprint == others.fingerprint && isVersioned == others.isVersioned
+    }
 
     /// A hash of the types, which peers compare to detect a mismatch. It is 0 for an untyped cache, which disables the check.
     package var fingerprint: UInt32 {
-        if let hostedFingerprint { return hostedFingerprint }
+        if let hostedFingerprint {
+            return hostedFingerprint
+        }
         return self == .untyped ? 0 : max(1, UInt32(truncatingIfNeeded: publicHash("\(key)\u{0}\(value)\u{0}\(codec)")))
     }
 }

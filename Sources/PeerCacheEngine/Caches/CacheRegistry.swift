@@ -41,7 +41,9 @@ package final class CacheRegistry: Sendable {
         return cache
     }
 
-    package func recordError(_ error: any Error) { state.withLock { $0.firstError = $0.firstError ?? error } }
+    package func recordError(_ error: any Error) {
+        state.withLock { $0.firstError = $0.firstError ?? error }
+    }
 
     package func recordAnnouncement(of cache: UntypedCache, ackedBy: Int) {
         state.withLock { state in
@@ -62,7 +64,9 @@ package final class CacheRegistry: Sendable {
         state.withLock { state in
             let hasSameBytes = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
             if let existing = state.byName[name], !hasSameBytes || !types.replaces(existing.types) {
-                if hasSameBytes, existing.types == types || types == .untyped { return (existing, false) }
+                if hasSameBytes, existing.types == types || types == .untyped {
+                    return (existing, false)
+                }
                 let message =
                     hasSameBytes
                     ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.types)). Use another name."

@@ -35,8 +35,10 @@ package enum ReadOutcome: Sendable {
     /// The value that was found. For a lease, this is the old value that the load will replace.
     package var value: FoundValue? {
         switch self {
-        case .found(let found): found
-        case .lease(let lease): lease.old
+        case .found(let found):
+            found
+        case .lease(let lease):
+            lease.old
         }
     }
 }
@@ -56,5 +58,8 @@ package struct WriteReceipt: Sendable {
     /// Whether the written value may be put in the near cache.
     package var isCacheable: Bool
 
-    package init(stamp: Stamp, isCacheable: Bool) { (self.stamp, self.isCacheable) = (stamp, isCacheable) }
+    package init(stamp: Stamp, isCacheable: Bool) {
+        self.stamp = stamp
+        self.isCacheable = isCacheable
+    }
 }

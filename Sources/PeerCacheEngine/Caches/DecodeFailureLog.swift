@@ -22,6 +22,7 @@ package final class DecodeFailureLog: Sendable {
         let description: String = isSecret ? "\(type(of: error))" : "\(error)"
         logger.warning(
             "Failed to decode a value; deploy the code that reads a format before the code that writes it",
-            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(description.prefix(Self.errorLengthMax))"])
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.error.rawValue: "\(description.prefix(Self.errorLengthMax))"]
+        )
     }
 }

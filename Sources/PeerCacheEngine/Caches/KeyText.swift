@@ -4,12 +4,20 @@ package struct KeyText: CustomStringConvertible {
     private let bytes: [UInt8]
     private let isSecret: Bool
 
-    package init(_ bytes: [UInt8], isSecret: Bool) { (self.bytes, self.isSecret) = (bytes, isSecret) }
+    package init(_ bytes: [UInt8], isSecret: Bool) {
+        self.bytes = bytes
+        self.isSecret = isSecret
+    }
 
     package var description: String {
-        if isSecret { return "(secret)" }
-        let prefix = bytes.prefix(Self.bytesMax), rest = prefix.count < bytes.count ? "… (\(bytes.count) bytes)" : ""
-        if let text = text(of: prefix) { return "\"\(text)\"\(rest)" }
+        if isSecret {
+            return "(secret)"
+        }
+        let prefix = bytes.prefix(Self.bytesMax)
+        let rest = prefix.count < bytes.count ? "… (\(bytes.count) bytes)" : ""
+        if let text = text(of: prefix) {
+            return "\"\(text)\"\(rest)"
+        }
         return "0x" + prefix.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + rest
     }
 

@@ -2,23 +2,35 @@ extension WireMiss {
     init(_ cause: RemovalCause) {
         self =
             switch cause {
-            case .expired: .expired
-            case .evicted, .notStored: .evicted
-            case .removed, .outdated: .removed
-            case .tagged: .removedByTag
-            case .released: .neverHeld
+            case .expired:
+                .expired
+            case .evicted, .notStored:
+                .evicted
+            case .removed, .outdated:
+                .removed
+            case .tagged:
+                .removedByTag
+            case .released:
+                .neverHeld
             }
     }
 
     package var counter: CacheCounter {
         switch self {
-        case .neverHeld: .missedNeverHeld
-        case .expired: .missedExpired
-        case .evicted: .missedEvicted
-        case .removed: .missedRemoved
-        case .removedByTag: .missedTagged
-        case .undecodable: .missedUndecodable
-        case .ownerLost: .missedLost
+        case .neverHeld:
+            .missedNeverHeld
+        case .expired:
+            .missedExpired
+        case .evicted:
+            .missedEvicted
+        case .removed:
+            .missedRemoved
+        case .removedByTag:
+            .missedTagged
+        case .undecodable:
+            .missedUndecodable
+        case .ownerLost:
+            .missedLost
         }
     }
 }
@@ -32,7 +44,9 @@ extension UntypedCache {
     /// Returns the reason for a miss on a key that this peer owns.
     package func missReason(_ key: HashedKey) -> WireMiss {
         // A released value normally lives on at other peers, so the release does not explain why the value is gone.
-        if let removal = removalRecord(key), removal.cause != .released { return WireMiss(removal.cause) }
+        if let removal = removalRecord(key), removal.cause != .released {
+            return WireMiss(removal.cause)
+        }
         return lostSlots.covers(key.slot, copies: options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
     }
 
@@ -49,7 +63,9 @@ extension UntypedCache {
     /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
     package func inspect(_ key: HashedKey) -> Inspection {
         let info = key.withView(storedInfo).flatMap { cluster.hasExpired($0.expiry) ? nil : $0 }
-        if let info, !info.isTombstone { return .stored(info.stamp, ttlMilliseconds: millisecondsLeft(info)) }
+        if let info, !info.isTombstone {
+            return .stored(info.stamp, ttlMilliseconds: millisecondsLeft(info))
+        }
         let now = cluster.milliseconds
         let record = removalRecord(key)
         let age = record.map { removal in
@@ -73,6 +89,7 @@ final class LostSlotTracker: Sendable {
             dead = placements.isEmpty ? [:] : dead.filter { $0.value > now }
         }
     }
+
     private let state = Lock(State())
     /// How long a dead peer is remembered. After this time most lost values have been reloaded, so a missing key is more likely to be new.
     private static let rememberedMilliseconds: UInt64 = 600_000
@@ -83,20 +100,28 @@ final class LostSlotTracker: Sendable {
     func update(_ view: MembershipView, after before: Routing, now: UInt64) {
         let placed = Set(before.view?.placed.map(\.id) ?? [])
         let newlyDead = view.members.filter { $0.status == .dead && placed.contains($0.record.id) }.map(\.record.id)
-        if newlyDead.isEmpty { return }
+        if newlyDead.isEmpty {
+            return
+        }
         let until = now + Self.rememberedMilliseconds
         state.withLock { state in
             state.removeExpired(now: now)
-            for peer in newlyDead { state.dead[peer] = until }
+            for peer in newlyDead {
+                state.dead[peer] = until
+            }
             state.placements.append((before.placement, until))
-            if state.placements.count > Self.placementsMax { state.placements.removeFirst() }
+            if state.placements.count > Self.placementsMax {
+                state.placements.removeFirst()
+            }
         }
     }
 
     /// Returns whether the slot has recently lost its data, meaning that all of its replicas from some remembered placement are now dead.
     func covers(_ slot: Slot, copies: Int, now: UInt64) -> Bool {
         state.withLock { state in
-            if state.placements.isEmpty { return false }
+            if state.placements.isEmpty {
+                return false
+            }
             state.removeExpired(now: now)
             return state.placements.contains { placement in
                 let replicaIDs = placement.before.peers(of: slot, copies: copies)

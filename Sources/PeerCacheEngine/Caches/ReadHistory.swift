@@ -11,10 +11,14 @@ package struct ReadHistory: Sendable {
     }
 
     /// Returns the source of the key's last read, or `nil` if none is recorded or another key has overwritten it.
-    package func last(_ hash: UInt64) -> ValueSource? { word(hash).flatMap { ValueSource(rawValue: $0 & 7) } }
+    package func last(_ hash: UInt64) -> ValueSource? {
+        word(hash).flatMap { ValueSource(rawValue: $0 & 7) }
+    }
 
     /// Returns why the key's last read missed, or `nil` if it was a hit or is not recorded.
-    package func lastMiss(_ hash: UInt64) -> WireMiss? { word(hash).flatMap { WireMiss(rawValue: UInt32($0 >> 3 & 7)) } }
+    package func lastMiss(_ hash: UInt64) -> WireMiss? {
+        word(hash).flatMap { WireMiss(rawValue: UInt32($0 >> 3 & 7)) }
+    }
 
     private func word(_ hash: UInt64) -> UInt64? {
         let word = words.base[Int(hash & UInt64(Self.count - 1))].load(ordering: .relaxed)
@@ -24,9 +28,12 @@ package struct ReadHistory: Sendable {
     /// Records a miss if an owner has responded without a value. Peers of earlier versions do not say why.
     package func record(_ hash: UInt64, ifMissed response: Response) {
         switch response {
-        case .value, .unanswered: break
-        case .absent(_, let miss, _), .noLoader(let miss), .load(_, _, let miss): record(hash, .absent, miss)
-        default: record(hash, .absent)
+        case .value, .unanswered:
+            break
+        case .absent(_, let miss, _), .noLoader(let miss), .load(_, _, let miss):
+            record(hash, .absent, miss)
+        default:
+            record(hash, .absent)
         }
     }
 }
@@ -38,8 +45,12 @@ final class AtomicWords: Sendable {
 
     init(count: Int) {
         base = .allocate(capacity: count)
-        for index in 0..<count { (base + index).initialize(to: Atomic(0)) }
+        for index in 0..<count {
+            (base + index).initialize(to: Atomic(0))
+        }
     }
 
-    deinit { base.deallocate() }
+    deinit {
+        base.deallocate()
+    }
 }

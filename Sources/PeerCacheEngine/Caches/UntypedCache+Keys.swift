@@ -5,15 +5,21 @@ extension UntypedCache {
     /// - Returns: A page of keys, and the cursor for the next page, or `nil` if this is the last one.
     package func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
         let cursor = max(0, cursor)
-        guard cursor < BucketIndex.count else { return ([], nil) }
+        guard cursor < BucketIndex.count else {
+            return ([], nil)
+        }
         let deadline = cluster.makeDeadline()
         while true {
             let routing = cluster.routing
-            if let page = try await page(from: cursor, routing, deadline) { return page }
+            if let page = try await page(from: cursor, routing, deadline) {
+                return page
+            }
             try Task.checkCancellation()
             guard ClusterClock.monotonicNanoseconds < deadline.nanoseconds else {
                 throw EngineError(
-                    .peerUnreachable, "Cache \"\(name)\": a member is not responding, or the member lists have not converged yet.")
+                    .peerUnreachable,
+                    "Cache \"\(name)\": a member is not responding, or the member lists have not converged yet."
+                )
             }
             // Wait briefly. An unresponsive member will soon be declared dead, and news of a new member will soon reach the others.
             _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 20_000_000)
@@ -26,10 +32,16 @@ extension UntypedCache {
         let first = WireListing(next: cursor, slots: quorumSizes == nil ? SlotSet() : SlotSet(Slot.all))
         guard
             let listings = try await queryMembers(
-                first, routing, deadline, maxUnresponsive: quorumSizes.map { $0.copies - $0.readFrom } ?? 0)
+                first,
+                routing,
+                deadline,
+                maxUnresponsive: quorumSizes.map { $0.copies - $0.readFrom } ?? 0
+            )
         else { return nil }
         var page = Page(cursor)
-        for listing in listings { page.add(listing, secret) }
+        for listing in listings {
+            page.add(listing, secret)
+        }
         let incomplete = page.incompleteSlots
         if !incomplete.isEmpty {
             // Some slots are being transferred, so one pass could miss a moving key. Two passes are enough. The old replica keeps a slot
@@ -37,11 +49,15 @@ extension UntypedCache {
             for _ in 0..<2 {
                 let query = WireListing(next: cursor, slots: incomplete)
                 guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
-                for listing in nextPass { page.add(listing, secret, counts: false) }
+                for listing in nextPass {
+                    page.add(listing, secret, counts: false)
+                }
             }
         }
-        let next = page.next, end = next < BucketIndex.count ? next : nil
-        var keys: [[UInt8]] = [], unverified: [HashedKey] = []
+        let next = page.next
+        let end = next < BucketIndex.count ? next : nil
+        var keys: [[UInt8]] = []
+        var unverified: [HashedKey] = []
         for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < next {
             // If only a few voters listed the key, they may all have missed its removal. A quorum read checks that the key still exists.
             if let sizes = quorumSizes, tally.count <= sizes.copies - sizes.ackedBy {
@@ -53,7 +69,9 @@ extension UntypedCache {
         if !unverified.isEmpty {
             let candidates = unverified
             let results = try await loadMany(count: candidates.count) { try await self.consistency.readCached(candidates[$0]) != nil }
-            for (position, isCached) in results where isCached { keys.append(candidates[position].bytes) }
+            for (position, isCached) in results where isCached {
+                keys.append(candidates[position].bytes)
+            }
         }
         return (keys, end)
     }
@@ -66,7 +84,9 @@ extension UntypedCache {
         /// The listed keys, each with the number of members that listed it.
         private(set) var keys: [[UInt8]: (hash: UInt64, count: Int)] = [:]
 
-        init(_ first: Int) { self.first = first }
+        init(_ first: Int) {
+            self.first = first
+        }
 
         mutating func add(_ listing: WireListing, _ secret: HashSecret, counts: Bool = true) {
             // Advance by at least one bucket, so that a member that makes no progress cannot cause an endless loop.
@@ -74,14 +94,21 @@ extension UntypedCache {
             incompleteSlots.formUnion(listing.slots)
             listing.keys.withUnsafeBytes { bytes in
                 guard let listed = WireKeys(bytes, countMax: .max) else { return }
-                for key in listed { keys[Array(key), default: (secret.hash(key), 0)].count += counts ? 1 : 0 }
+                for key in listed {
+                    keys[Array(key), default: (secret.hash(key), 0)].count += counts ? 1 : 0
+                }
             }
         }
     }
 
     /// Queries all present members, including this peer. A member fails if it does not respond or has a different placement. Returns `nil`
     /// if more than `maxUnresponsive` members fail.
-    private func queryMembers(_ query: WireListing, _ routing: Routing, _ deadline: Deadline, maxUnresponsive: Int) async throws
+    private func queryMembers(
+        _ query: WireListing,
+        _ routing: Routing,
+        _ deadline: Deadline,
+        maxUnresponsive: Int
+    ) async throws
         -> [WireListing]?
     {
         let value = query.bytes
@@ -89,11 +116,22 @@ extension UntypedCache {
             for member in routing.reachableMembers {
                 group.addTask { try await self.queryMembers(member, value, routing.digest, deadline) }
             }
-            var listings: [WireListing] = [], unresponsiveCount = 0
+            var listings: [WireListing] = []
+            var unresponsiveCount = 0
             if !cluster.isObserver {
-                if let own = listing(query, placement: routing.digest) { listings.append(own) } else { unresponsiveCount += 1 }
+                if let own = listing(query, placement: routing.digest) {
+                    listings.append(own)
+                } else {
+                    unresponsiveCount += 1
+                }
             }
-            for try await result in group { if let result { listings.append(result) } else { unresponsiveCount += 1 } }
+            for try await result in group {
+                if let result {
+                    listings.append(result)
+                } else {
+                    unresponsiveCount += 1
+                }
+            }
             return unresponsiveCount > maxUnresponsive || listings.isEmpty ? nil : listings
         }
     }
@@ -101,11 +139,14 @@ extension UntypedCache {
     private func queryMembers(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
         let response = await cluster.call(member, message(.listKeys(placement: placement), body: value), timeout: RequestTimeout(deadline))
         switch response {
-        case .body(let body): return body.withUnsafeReadableBytes { try? WireListing($0) }
-        case .noLoader: return WireListing(next: BucketIndex.count)  // The member does not know the cache, so it has stored nothing.
+        case .body(let body):
+            return body.withUnsafeReadableBytes { try? WireListing($0) }
+        case .noLoader:
+            return WireListing(next: BucketIndex.count)  // The member does not know the cache, so it has stored nothing.
         case .rejected(.unsupported), .rejected(.incompatible), .unanswered(.cancelled), .unanswered(.overloaded):
             throw error(of: response, from: member)
-        default: return nil
+        default:
+            return nil
         }
     }
 
@@ -119,9 +160,12 @@ extension UntypedCache {
             return votes.map { !$0.contains(slot, placement: placement) } ?? (replicator.availability(of: slot) != .owner)
         }
         let listing = store.keys(
-            of: index, from: query.next, now: freshnessCutoff(at: cluster.clock.tick()),
+            of: index,
+            from: query.next,
+            now: freshnessCutoff(at: cluster.clock.tick()),
             isWanted: { slot in query.slots.isEmpty ? routing.isReplica(slot, copies: 1) : query.slots.contains(slot) },
-            incomplete: SlotSet(incomplete))
+            incomplete: SlotSet(incomplete)
+        )
         return cluster.routing.digest == placement ? listing : nil
     }
 }
@@ -130,7 +174,9 @@ extension CacheRequest {
     /// Serves a listing request off the event loop, because it may scan thousands of buckets. This peer must have the same placement as the
     /// caller. Otherwise, two peers could each think that the other owns a slot, and neither would list the slot's keys.
     func listKeys(under placement: UInt64) {
-        guard let query = try? WireListing(message.body) else { return reply.reject(.malformed) }
+        guard let query = try? WireListing(message.body) else {
+            return reply.reject(.malformed)
+        }
         callers.offload(reply.connection) { [cache, reply] in
             reply.send(cache.listing(query, placement: placement).map { .body(ByteBuffer(bytes: $0.bytes)) } ?? cache.cluster.notOwner)
         }

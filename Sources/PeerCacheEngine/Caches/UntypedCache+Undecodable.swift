@@ -30,18 +30,24 @@ extension UntypedCache {
         case .value(var replacement, _, _):
             replacement.isCacheable = false  // The owner has not registered this peer for invalidations.
             return .found(replacement)
-        case .absent(_, _, let ttl): return absentOutcome(ttlMilliseconds: ttl)
+        case .absent(_, _, let ttl):
+            return absentOutcome(ttlMilliseconds: ttl)
         case .load(let number, let old, let reason):
             return .lease(LoadLease(grantor: .remote(peer), number: number, old: old, miss: reason))
-        case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled): throw error(of: response, from: peer)
-        default: return unchanged
+        case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled):
+            throw error(of: response, from: peer)
+        default:
+            return unchanged
         }
     }
 
     /// Starts or joins the load that replaces the value with this stamp. If the key has a newer value, `waiter` receives that instead.
     /// - Returns: An ID that the caller can use to stop waiting.
     fileprivate func joinReplacement(
-        of stamp: Stamp, _ key: HashedKey, callerCanLoad: Bool, waiter: @escaping SingleFlight.Waiter
+        of stamp: Stamp,
+        _ key: HashedKey,
+        callerCanLoad: Bool,
+        waiter: @escaping SingleFlight.Waiter
     ) -> WaiterID {
         guard cluster.routing.isOwned(key.hash), votes != nil || replicator.isServing(key.hash) else {
             waiter(.notServing)
@@ -64,7 +70,9 @@ extension CacheRequest {
         let cache = self.cache
         let key = self.key
         let reply = self.reply
-        guard cache.cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
+        guard cache.cluster.clock.accepts(stamp) else {
+            return reply.reject(.clockSkew)
+        }
         cache.counters.add(.served)
         let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
         let respond: SingleFlight.Waiter = { cache.respond(reply, with: $0, miss: .undecodable) }

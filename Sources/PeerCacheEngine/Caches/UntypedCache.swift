@@ -24,7 +24,8 @@ package final class UntypedCache: Sendable {
     package let index: CacheIndex
     package let options: any CacheSettings
     /// Copied from `options`, because every request reads them and access through the existential is slow.
-    package let copies: Int, ackedBy: Int
+    package let copies: Int
+    package let ackedBy: Int
     package let types: CacheTypes
     package let typeFingerprint: UInt32
     package let secret: HashSecret
@@ -56,17 +57,20 @@ package final class UntypedCache: Sendable {
     let mayServeStale: Bool
     /// The timeout for requests that may run a loader on another peer.
     package let remoteLoadTimeout: RequestTimeout
-    let hasWarnedOfSize = Atomic(false), hasWarnedOfTags = Atomic(false)
+    let hasWarnedOfSize = Atomic(false)
+    let hasWarnedOfTags = Atomic(false)
     /// The number of reads that returned a miss because no replica of the key responded.
     package let unansweredReads = Atomic(0)
     /// Whether this peer has stored a loaded value. The loader may have run on any peer.
     let hasStoredLoadedValue = Atomic(false)
     /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
-    private let hasSecretKeys = Atomic(false), requiresResponse = Atomic(false)
+    private let hasSecretKeys = Atomic(false)
+    private let requiresResponse = Atomic(false)
     package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
     package var throwsIfUnreachable: Bool { requiresResponse.load(ordering: .relaxed) }
     /// `loads` coalesces the loads of keys that this peer owns. `fallbackLoads` coalesces loads whose results go only to local callers.
-    package let loads: SingleFlight, fallbackLoads: SingleFlight
+    package let loads: SingleFlight
+    package let fallbackLoads: SingleFlight
     /// Orders competing updates of keys that this peer owns.
     package let updateQueue = UpdateQueue()
     package let backingStore: (any BackingStore)?
@@ -74,22 +78,54 @@ package final class UntypedCache: Sendable {
     package let hasLaggingSource: Bool
 
     init(
-        _ definition: CacheDefinition, cluster: Cluster, store: ByteStore, coherence: NearCoherence, nearRenewer: NearRenewer,
-        replicator: Replicator, writes: WriteTracking, pendingRemovals: PendingRemovals, links: CacheLinks,
-        tagForwarder: TagRemovalForwarder, loaders: TaskOwner, loadsMax: Int, hotKeys: HotKeys, lostSlots: LostSlotTracker,
+        _ definition: CacheDefinition,
+        cluster: Cluster,
+        store: ByteStore,
+        coherence: NearCoherence,
+        nearRenewer: NearRenewer,
+        replicator: Replicator,
+        writes: WriteTracking,
+        pendingRemovals: PendingRemovals,
+        links: CacheLinks,
+        tagForwarder: TagRemovalForwarder,
+        loaders: TaskOwner,
+        loadsMax: Int,
+        hotKeys: HotKeys,
+        lostSlots: LostSlotTracker,
         dependencies: DependencyGraph
     ) {
-        (self.cluster, self.store, near, self.coherence, self.replicator) = (cluster, store, coherence.near, coherence, replicator)
-        (self.writes, self.pendingRemovals, self.links, self.tagForwarder) = (writes, pendingRemovals, links, tagForwarder)
-        (self.hotKeys, self.lostSlots, self.nearRenewer) = (hotKeys, lostSlots, nearRenewer)
-        (self.dependencies, dependencyNode) = (dependencies, dependencies.node(definition.name))
+        self.cluster = cluster
+        self.store = store
+        near = coherence.near
+        self.coherence = coherence
+        self.replicator = replicator
+        self.writes = writes
+        self.pendingRemovals = pendingRemovals
+        self.links = links
+        self.tagForwarder = tagForwarder
+        self.hotKeys = hotKeys
+        self.lostSlots = lostSlots
+        self.nearRenewer = nearRenewer
+        self.dependencies = dependencies
+        dependencyNode = dependencies.node(definition.name)
 
         let options = definition.options
-        (name, nameBytes, index, self.options) = (definition.name, Array(definition.name.utf8), definition.index, options)
-        (copies, ackedBy) = (options.copies, options.ackedBy)
-        (types, typeFingerprint, secret) = (definition.types, definition.types.fingerprint, definition.secret)
-        (loader, failure, votes, metrics) = (definition.loader, definition.failure, definition.votes, definition.metrics)
-        (backingStore, observers, hasLaggingSource) = (definition.backingStore, definition.observers, definition.hasLaggingSource)
+        name = definition.name
+        nameBytes = Array(definition.name.utf8)
+        index = definition.index
+        self.options = options
+        copies = options.copies
+        ackedBy = options.ackedBy
+        types = definition.types
+        typeFingerprint = definition.types.fingerprint
+        secret = definition.secret
+        loader = definition.loader
+        failure = definition.failure
+        votes = definition.votes
+        metrics = definition.metrics
+        backingStore = definition.backingStore
+        observers = definition.observers
+        hasLaggingSource = definition.hasLaggingSource
         usesNear = failure == nil && options.effectiveNearFor > .zero
         nearMilliseconds = usesNear ? min(UInt64(options.effectiveNearFor.millisecondsRoundedUp), 1 << 47) : 0
         copiesObjects = types.hasObjects && !options.sharesObjects
@@ -104,10 +140,17 @@ package final class UntypedCache: Sendable {
         remoteLoadTimeout = RequestTimeout(max(cluster.requestTimeout, options.loadTimeout + .seconds(1)))
         let makeFlight = { [counters] in
             SingleFlight(
-                cache: definition.name, timeout: options.loadTimeout, loadsMax: loadsMax, loaders: loaders, timers: cluster.tasks,
-                clock: cluster.clock, counters: counters)
+                cache: definition.name,
+                timeout: options.loadTimeout,
+                loadsMax: loadsMax,
+                loaders: loaders,
+                timers: cluster.tasks,
+                clock: cluster.clock,
+                counters: counters
+            )
         }
-        (loads, fallbackLoads) = (makeFlight(), makeFlight())
+        loads = makeFlight()
+        fallbackLoads = makeFlight()
         enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
     }
 
@@ -119,7 +162,9 @@ package final class UntypedCache: Sendable {
             loads.hideKeys()
             fallbackLoads.hideKeys()
         }
-        if throwsIfUnreachable { requiresResponse.store(true, ordering: .relaxed) }
+        if throwsIfUnreachable {
+            requiresResponse.store(true, ordering: .relaxed)
+        }
     }
 
     /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
@@ -132,16 +177,32 @@ package final class UntypedCache: Sendable {
     package var quorumSizes: QuorumSizes? { votes?.quorumSizes }
 
     /// The strategy for reads and writes. Storing it would form a reference cycle, so each use creates it. That does not allocate.
-    package var consistency: any Consistency { if let votes { votes.strategy(for: self) } else { PrimaryBackupCache(cache: self) } }
+    package var consistency: any Consistency {
+        if let votes {
+            votes.strategy(for: self)
+        } else {
+            PrimaryBackupCache(cache: self)
+        }
+    }
 
     package var owner: KeyOwner { KeyOwner(cache: self) }
 
     /// The owner-side operations that primary-backup and strict caches have in common.
-    package var keyHolder: any KeyHolder { if let votes { votes.strategy(for: self) } else { owner } }
+    package var keyHolder: any KeyHolder {
+        if let votes {
+            votes.strategy(for: self)
+        } else {
+            owner
+        }
+    }
 
-    package func hash(_ key: [UInt8]) -> UInt64 { key.withUnsafeBytes { secret.hash($0) } }
+    package func hash(_ key: [UInt8]) -> UInt64 {
+        key.withUnsafeBytes { secret.hash($0) }
+    }
 
-    package func key(_ bytes: [UInt8]) -> HashedKey { HashedKey(bytes: bytes, hash: hash(bytes)) }
+    package func key(_ bytes: [UInt8]) -> HashedKey {
+        HashedKey(bytes: bytes, hash: hash(bytes))
+    }
 
     /// Returns the TTL for a value that is stored now.
     /// - Parameter explicitTTL: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
@@ -149,21 +210,30 @@ package final class UntypedCache: Sendable {
         explicitTTL ?? options.ttl.map { jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
     }
 
-    package func id(_ hash: UInt64) -> KeyID { KeyID(hash: hash, cache: index) }
+    package func id(_ hash: UInt64) -> KeyID {
+        KeyID(hash: hash, cache: index)
+    }
 
     package func recordRead(_ key: HashedKey, _ source: ValueSource, _ reason: WireMiss? = nil) {
         hotKeys.read(key.bytes, index)
         sampleForAudit(key.hash)
         switch source {
-        case .own: counters.add(.ownHits)
-        case .peer, .fallback: counters.add(.peerHits)
-        case .loaded, .absent, .near: return recordMiss(key, source, reason)
+        case .own:
+            counters.add(.ownHits)
+        case .peer, .fallback:
+            counters.add(.peerHits)
+        case .loaded, .absent, .near:
+            return recordMiss(key, source, reason)
         }
         history.record(key.hash, source)
     }
 
     /// Makes a key that was read a candidate for the next audit, if this peer owns the key.
-    package func sampleForAudit(_ hash: UInt64) { if let auditor, cluster.routing.isOwned(hash) { auditor.recordRead(hash) } }
+    package func sampleForAudit(_ hash: UInt64) {
+        if let auditor, cluster.routing.isOwned(hash) {
+            auditor.recordRead(hash)
+        }
+    }
 
     /// Called every 100 ms.
     package func tick() {
@@ -174,7 +244,9 @@ package final class UntypedCache: Sendable {
         auditor?.tick(self)
         decodedSize.tick()
         // If the store has no room to mark the cache as reloadable, the next tick tries again.
-        if failure == nil, isReloadable { try? store.setReloadable(index) }
+        if failure == nil, isReloadable {
+            try? store.setReloadable(index)
+        }
     }
 
     /// Fails all callers that are waiting for a load, because ``tick()`` will no longer time them out. It also disables the near cache
@@ -194,8 +266,12 @@ extension UntypedCache {
     ///   Callers that already have a deadline ignore the result.
     @discardableResult @inline(__always)
     package func prepare() async throws -> Int64 {
-        if let failure { throw failure }
-        if cluster.lifecycle.isRunning { return .max }
+        if let failure {
+            throw failure
+        }
+        if cluster.lifecycle.isRunning {
+            return .max
+        }
         let deadline = cluster.makeDeadline().nanoseconds
         try await cluster.lifecycle.waitUntilStarted()
         // Leave the call at least 100 ms, because a peer that has just started needs a few round trips to take over the key's slot.
@@ -214,7 +290,9 @@ extension UntypedCache {
     func checkSize(_ value: ByteBuffer) throws {
         guard value.readableBytes <= cluster.valueBytesMax else {
             throw EngineError(
-                .valueTooLarge, "Cache \"\(name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimitDescription)")
+                .valueTooLarge,
+                "Cache \"\(name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimitDescription)"
+            )
         }
     }
 
@@ -240,8 +318,12 @@ extension UntypedCache {
     /// Counts a failed operation by its error code, and returns the error for rethrowing. An error from the loader counts as `.loadFailed`,
     /// which is also the code that callers on other peers see. Cancellation of the caller is not counted.
     package func recordFailure(_ error: any Error) -> any Error {
-        if error.coded?.underlying is TooManyLoads { counters.add(.loadsRefused) }
-        if !(error is CancellationError && Task.isCancelled) { errors.add(error.coded?.kind ?? .loadFailed) }
+        if error.coded?.underlying is TooManyLoads {
+            counters.add(.loadsRefused)
+        }
+        if !(error is CancellationError && Task.isCancelled) {
+            errors.add(error.coded?.kind ?? .loadFailed)
+        }
         return error
     }
 }

@@ -23,7 +23,9 @@ extension UntypedCache {
             found = try await load(key, under: lease, replacing: undecodable)
         }
         recordRead(key, found?.source ?? .absent, reason)
-        if let recorder, found == nil, loader == nil { await recorder.limitToCachedAbsence(of: key, in: self) }
+        if let recorder, found == nil, loader == nil {
+            await recorder.limitToCachedAbsence(of: key, in: self)
+        }
         recorder?.endRead(of: key.hash, in: self, found)
         return found
     }
@@ -33,32 +35,42 @@ extension UntypedCache {
     package func readOrLease(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
         let outcome = try await outcome(key, callerCanLoad: true, replacing: undecodable)
         switch outcome {
-        case .found(let found): recordRead(key, found?.source ?? .absent)
-        case .lease(let lease): recordRead(key, .loaded, undecodable == nil ? lease.miss : .undecodable)
+        case .found(let found):
+            recordRead(key, found?.source ?? .absent)
+        case .lease(let lease):
+            recordRead(key, .loaded, undecodable == nil ? lease.miss : .undecodable)
         }
         return outcome
     }
 
     /// Reads a key without loading it. The result is not near-cached, because the owner sends no invalidations for this kind of read.
     package func readStored(_ key: HashedKey) async throws -> FoundValue? {
-        let recorder = beginRecordedRead(), found = try await readCachedUncounted(key)
+        let recorder = beginRecordedRead()
+        let found = try await readCachedUncounted(key)
         recordRead(key, found?.source ?? .absent)
-        if let recorder, found == nil { await recorder.limitToCachedAbsence(of: key, in: self) }
+        if let recorder, found == nil {
+            await recorder.limitToCachedAbsence(of: key, in: self)
+        }
         recorder?.endRead(of: key.hash, in: self, found)
         return found
     }
 
     package func readCachedUncounted(_ key: HashedKey) async throws -> FoundValue? {
-        let isPending = pendingRemovals.covers(key, of: self), fence = invalidationFence(for: key)
+        let isPending = pendingRemovals.covers(key, of: self)
+        let fence = invalidationFence(for: key)
         var found = isPending ? nil : try await consistency.readCached(key)
-        if let value = found, isInvalidated(value, of: key, by: fence) { found = nil }
+        if let value = found, isInvalidated(value, of: key, by: fence) {
+            found = nil
+        }
         found?.isCacheable = false
         return found
     }
 
     @inline(__always)
     private func outcome(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp?) async throws -> ReadOutcome {
-        if let nested = NestedBatchRead(self) { return try await nested.read(key, callerCanLoad: callerCanLoad, replacing: undecodable) }
+        if let nested = NestedBatchRead(self) {
+            return try await nested.read(key, callerCanLoad: callerCanLoad, replacing: undecodable)
+        }
         return try await sharedOutcome(key, callerCanLoad: callerCanLoad, replacing: undecodable)
     }
 
@@ -72,7 +84,9 @@ extension UntypedCache {
                 outcome = try await readReplacement(of: found, key, callerCanLoad: callerCanLoad)
             }
             guard let value = outcome.value, isInvalidated(value, of: key, by: fence) else { return outcome }
-            if case .lease(let lease) = outcome { _ = await end(lease, of: key, .abandoned) }
+            if case .lease(let lease) = outcome {
+                _ = await end(lease, of: key, .abandoned)
+            }
         }
         history.record(key.hash, .absent)
         return try await loadLocally(key, callerCanLoad: callerCanLoad)
@@ -114,7 +128,9 @@ package struct KeyClient {
     /// The cluster that receives the requests. It is either the cache's own cluster or the cluster of another region.
     package let cluster: Cluster
 
-    package init(cluster: Cluster) { self.cluster = cluster }
+    package init(cluster: Cluster) {
+        self.cluster = cluster
+    }
 
     package enum Attempt<Result> {
         case done(Result)
@@ -124,29 +140,39 @@ package struct KeyClient {
 
     /// - Parameter attempt: Performs one step. A step is a request to the owner, but reads can also fall back on replicas or the loader.
     package func run<Result>(
-        _ kind: CallerOperation.Kind, _ hash: UInt64,
+        _ kind: CallerOperation.Kind,
+        _ hash: UInt64,
         _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
     ) async throws -> Result {
         let timeout = cluster.defaultTimeout.nanoseconds
         var now = ClusterClock.monotonicNanoseconds
-        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit), event = CallerOperation.Event.started
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit)
+        var event = CallerOperation.Event.started
         let deadline = cluster.makeDeadline(at: operation.deadline)
-        var digest: UInt64 = 0, lastError: (any Error)?
+        var digest: UInt64 = 0
+        var lastError: (any Error)?
         while true {
-            let routing = cluster.routing, owner = routing.owner(hash)
+            let routing = cluster.routing
+            let owner = routing.owner(hash)
             let step = operation.next(after: event, owner: owner, now: now)
             switch step {
             case .send, .readReplicas, .load:
                 digest = routing.digest
                 do {
                     switch try await attempt(step, routing, deadline) {
-                    case .done(let result): return result
-                    case .failed(let next, let error): (event, lastError) = (next, error)
+                    case .done(let result):
+                        return result
+                    case .failed(let next, let error):
+                        event = next
+                        lastError = error
                     }
-                } catch { throw operation.isAmbiguous ? Self.indeterminate(error) : error }
+                } catch {
+                    throw operation.isAmbiguous ? Self.indeterminate(error) : error
+                }
             case .wait(let other, let nanoseconds):
                 event = .waited(
-                    wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds)))
+                    wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds))
+                )
                 try Task.checkCancellation()
             case .fail:
                 let error: any Error = owner == nil ? noOwnerError : lastError ?? noOwnerError
@@ -167,13 +193,16 @@ package struct KeyClient {
             .peerUnreachable,
             cluster.isObserver
                 ? "This observer has not found any peer of the cluster. Check `discovery`."
-                : "No peer owns any slots. All peers have weight 0 or are leaving, or this peer is rejoining the cluster.")
+                : "No peer owns any slots. All peers have weight 0 or are leaving, or this peer is rejoining the cluster."
+        )
     }
 
     /// Handles a `notOwner` response. If the other peer has a different placement, the two synchronize their member lists.
     package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
         let hasSamePlacement = placement == routing.digest
-        if !hasSamePlacement { cluster.synchronize(with: other) }
+        if !hasSamePlacement {
+            cluster.synchronize(with: other)
+        }
         return .refused(hasSamePlacement: hasSamePlacement)
     }
 }
@@ -185,7 +214,9 @@ package struct PrimaryBackupCache: Consistency {
     package var cluster: Cluster { cache.cluster }
     var client: KeyClient { KeyClient(cluster: cluster) }
 
-    package init(cache: UntypedCache) { self.cache = cache }
+    package init(cache: UntypedCache) {
+        self.cache = cache
+    }
 }
 
 // MARK: Reads
@@ -196,17 +227,23 @@ extension PrimaryBackupCache {
         let kind = CallerOperation.Kind.read(loads: cache.loader != nil || callerCanLoad, waitsForOwner: !callerCanLoad && requiresResponse)
         return try await client.run(kind, key.hash) { step, routing, deadline -> KeyClient.Attempt<ReadOutcome> in
             switch step {
-            case .send(let owner) where owner == routing.me: return try await readAsOwner(key, callerCanLoad: callerCanLoad)
-            case .send(let owner): return try await read(key, at: owner, routing, callerCanLoad: callerCanLoad, deadline)
+            case .send(let owner) where owner == routing.me:
+                return try await readAsOwner(key, callerCanLoad: callerCanLoad)
+            case .send(let owner):
+                return try await read(key, at: owner, routing, callerCanLoad: callerCanLoad, deadline)
             case .readReplicas(let unresponsive):
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(.found(found))
                 }
                 return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
-                if cluster.isObserver, cache.loader == nil, !callerCanLoad, routing.placement.isEmpty { throw client.noOwnerError }
+                if cluster.isObserver, cache.loader == nil, !callerCanLoad, routing.placement.isEmpty {
+                    throw client.noOwnerError
+                }
                 cache.history.record(key.hash, .absent, .ownerLost)
-                if !callerCanLoad { try checkAnswered() }
+                if !callerCanLoad {
+                    try checkAnswered()
+                }
                 return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
             }
         }
@@ -217,37 +254,55 @@ extension PrimaryBackupCache {
 
     /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
     private func checkAnswered() throws {
-        if requiresResponse { throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.") }
+        if requiresResponse {
+            throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.")
+        }
         cache.activeRecorder?.distrust()
-        if cache.loader == nil { cache.unansweredReads.add(1, ordering: .relaxed) }
+        if cache.loader == nil {
+            cache.unansweredReads.add(1, ordering: .relaxed)
+        }
     }
 
     private func readAsOwner(_ key: HashedKey, callerCanLoad: Bool) async throws -> KeyClient.Attempt<ReadOutcome> {
         switch cache.owner.read(key.hash, cluster.routing, callerCanLoad: callerCanLoad, lookUp: { cache.owner.storedValue(key) }) {
-        case .found(let found): return .done(.found(found))
-        case .absent: return .done(.found(nil))
+        case .found(let found):
+            return .done(.found(found))
+        case .absent:
+            return .done(.found(nil))
         case .takingOver:
             let found = await withCheckedContinuation { continuation in
                 cache.owner.readFromTakeoverSource(key) { continuation.resume(returning: $0) }
             }
-            if let found { return .done(.found(found)) }
+            if let found {
+                return .done(.found(found))
+            }
             fallthrough
-        case .refused: return notServing(canLoad: callerCanLoad || cache.loader != nil)
-        case .needsLoad: break
+        case .refused:
+            return notServing(canLoad: callerCanLoad || cache.loader != nil)
+        case .needsLoad:
+            break
         }
         let load = await cache.joinLoad(key, callerCanLoad: callerCanLoad)
-        if case .tooLarge = load { return .done(try await cache.loadLocally(key, callerCanLoad: callerCanLoad)) }
+        if case .tooLarge = load {
+            return .done(try await cache.loadLocally(key, callerCanLoad: callerCanLoad))
+        }
         return try cache.result(of: load).map { .done($0) } ?? notServing(canLoad: callerCanLoad || cache.loader != nil)
     }
 
     private func read(
-        _ key: HashedKey, at owner: PeerID, _ routing: Routing, callerCanLoad: Bool, _ deadline: Deadline
+        _ key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        callerCanLoad: Bool,
+        _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<ReadOutcome> {
         let loader: Request.Loader = callerCanLoad ? .caller : cache.loader == nil ? .owner : .callerIfOwnerCannot
         // An owner without a loader may still be slow, because it can be waiting for another caller's `getOrLoad`. So allow the full load
         // timeout. The shorter request deadline applies only if the owner becomes unresponsive.
         var callTimeout = cache.remoteLoadTimeout
-        if loader == .owner { callTimeout.silenceDeadline = deadline.nanoseconds }
+        if loader == .owner {
+            callTimeout.silenceDeadline = deadline.nanoseconds
+        }
         let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         cache.history.record(key.hash, ifMissed: response)
@@ -255,35 +310,46 @@ extension PrimaryBackupCache {
         case .value(var found, let nearNumber, _):
             found.isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: owner)
             return .done(.found(found))
-        case .absent(_, _, let ttl): return .done(cache.absentOutcome(ttlMilliseconds: ttl))
+        case .absent(_, _, let ttl):
+            return .done(cache.absentOutcome(ttlMilliseconds: ttl))
         case .load(let number, let old, let miss):
             return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
-        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
+        case .notOwner(let placement):
+            return .failed(client.refused(under: placement, by: owner, routing))
         // An owner that is shutting down will soon have a successor.
-        case .rejected(.shuttingDown) where requiresResponse && !callerCanLoad: return .failed(.refused(hasSamePlacement: true))
+        case .rejected(.shuttingDown) where requiresResponse && !callerCanLoad:
+            return .failed(.refused(hasSamePlacement: true))
         case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return .done(try await loadLocally(key, callerCanLoad: callerCanLoad))
-        default: return .failed(.unanswered(try unansweredReason(response, of: owner)))
+        default:
+            return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
         try await client.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
-            step, routing, deadline -> KeyClient.Attempt<FoundValue?> in
+            step,
+            routing,
+            deadline -> KeyClient.Attempt<FoundValue?> in
             switch step {
             case .send(let owner) where owner == routing.me:
                 guard let versioned = await cache.owner.readForUpdate(at: key) else { return notServing() }
                 return .done(versioned.found)
-            case .send(let owner): return try await readStored(key, at: owner, routing, deadline)
+            case .send(let owner):
+                return try await readStored(key, at: owner, routing, deadline)
             case .readReplicas(let unresponsive):
                 if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
                     return .done(found)
                 }
                 return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
             case .load, .wait, .fail:
-                if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
-                if cluster.isObserver, routing.placement.isEmpty { throw client.noOwnerError }
+                if cluster.tasks.isStopped {
+                    throw EngineError(.shuttingDown, "The peer has stopped.")
+                }
+                if cluster.isObserver, routing.placement.isEmpty {
+                    throw client.noOwnerError
+                }
                 try checkAnswered()
                 return .done(nil)
             }
@@ -291,24 +357,34 @@ extension PrimaryBackupCache {
     }
 
     private func readStored(
-        _ key: HashedKey, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
+        _ key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<FoundValue?> {
         let message = cache.message(.readForUpdate(isReadOnly: true, wantsUpdateLock: false), key: key.bytes)
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true) {
         case .versionedValue(let versioned):
             releaseUpdateLock(versioned, of: key, to: owner)
             return .done(versioned.found)
-        case .noLoader: return .done(nil)  // The owner does not know the cache, so it has stored nothing.
-        case .rejected(.overtaken): return .failed(.conflict)
-        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing))
-        case .rejected(.shuttingDown): return .failed(.refused(hasSamePlacement: true))  // The owner will soon have a successor.
-        case let response: return .failed(.unanswered(try unansweredReason(response, of: owner)))
+        case .noLoader:
+            return .done(nil)  // The owner does not know the cache, so it has stored nothing.
+        case .rejected(.overtaken):
+            return .failed(.conflict)
+        case .notOwner(let placement):
+            return .failed(client.refused(under: placement, by: owner, routing))
+        case .rejected(.shuttingDown):
+            return .failed(.refused(hasSamePlacement: true))  // The owner will soon have a successor.
+        case let response:
+            return .failed(.unanswered(try unansweredReason(response, of: owner)))
         }
     }
 
     /// Runs the local loader because no other peer can provide the value. If the loader fails, this returns a replica's expired value.
     private func loadLocally(_ key: HashedKey, callerCanLoad: Bool) async throws -> ReadOutcome {
-        do { return try await cache.loadLocally(key, callerCanLoad: callerCanLoad) } catch {
+        do {
+            return try await cache.loadLocally(key, callerCanLoad: callerCanLoad)
+        } catch {
             guard let found = await expired(key) else { throw error }
             return .found(found)
         }
@@ -318,7 +394,9 @@ extension PrimaryBackupCache {
         guard cache.staleWindow > 0,
             let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
         else { return nil }
-        if found.ttlMilliseconds == 0 { cache.counters.add(.expiredHits) }
+        if found.ttlMilliseconds == 0 {
+            cache.counters.add(.expiredHits)
+        }
         return found
     }
 
@@ -327,11 +405,17 @@ extension PrimaryBackupCache {
     ///   - unresponsive: The unresponsive owner to skip, or `nil` to try the owner too.
     ///   - orExpired: Whether to accept an expired value.
     private func readFromReplicas(
-        _ key: HashedKey, _ routing: Routing, unresponsive: PeerID? = nil, orExpired: Bool = false, deadline: Deadline
+        _ key: HashedKey,
+        _ routing: Routing,
+        unresponsive: PeerID? = nil,
+        orExpired: Bool = false,
+        deadline: Deadline
     ) async throws -> FoundValue? {
         if let unresponsive {
             cluster.logger.debug(
-                "Key owner is not responding", metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"])
+                "Key owner is not responding",
+                metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"]
+            )
         }
         let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
         let owner = unresponsive ?? routing.owner(key.hash)
@@ -342,10 +426,15 @@ extension PrimaryBackupCache {
             if replica == routing.me {
                 // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
                 let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
-                if cache.owner.isLocalReplicaUsable(key.hash), isCurrent { found = cache.storedValue(key, orExpired: orExpired) }
+                if cache.owner.isLocalReplicaUsable(key.hash), isCurrent {
+                    found = cache.storedValue(key, orExpired: orExpired)
+                }
             } else if case .value(let value, _, _) = await cluster.call(
-                replica, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
-            {
+                replica,
+                message,
+                timeout: RequestTimeout(deadline),
+                failsIfUnresponsive: true
+            ) {
                 found = value
             }
             if var found {
@@ -370,36 +459,55 @@ extension PrimaryBackupCache {
     @inline(__always)
     package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
         try await client.run(.write, key.hash) { step, routing, deadline -> KeyClient.Attempt<WriteReceipt> in
-            guard case .send(let owner) = step else { return .failed(.refused(hasSamePlacement: true), notServingError) }
+            guard case .send(let owner) = step else {
+                return .failed(.refused(hasSamePlacement: true), notServingError)
+            }
             guard owner == routing.me else {
-                if written == nil { cache.dropNear(key, below: nil) }
+                if written == nil {
+                    cache.dropNear(key, below: nil)
+                }
                 return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
             }
             let stored = try await cache.owner.write(KeyOwner.Write(content: content, olderThan: written), to: key, deadline: deadline)
-            if stored.step == .refuse { return notServing() }
+            if stored.step == .refuse {
+                return notServing()
+            }
             return .done(WriteReceipt(stamp: stored.stamp, isCacheable: stored.status == .ok && cache.replicator.isServing(key.hash)))
         }
     }
 
     private func write(
-        _ content: Content, to key: HashedKey, olderThan written: Stamp?, at owner: PeerID, _ routing: Routing, _ deadline: Deadline
+        _ content: Content,
+        to key: HashedKey,
+        olderThan written: Stamp?,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline
     ) async throws -> KeyClient.Attempt<WriteReceipt> {
-        if cache.replicator.lease.isCutOff(from: owner) { return notServing() }
+        if cache.replicator.lease.isCutOff(from: owner) {
+            return notServing()
+        }
         let response = await cache.writes.fence.attempt(at: cluster.clock) { start, fence in
             let request = written.map { Request.removeOlder(than: $0) } ?? .write(start: start, fence: fence, usesNear: cache.usesNear)
             return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
         }
         switch response {
         case .written(let stamp, let nearNumber):
-            if written == nil { acknowledged(key, stamp, by: owner) }
+            if written == nil {
+                acknowledged(key, stamp, by: owner)
+            }
             return .done(WriteReceipt(stamp: stamp, isCacheable: cache.usesNear && cache.coherence.mayCache(nearNumber, from: owner)))
         case .superseded(let stamp):
             cache.dropNear(key, below: stamp)
             return .done(WriteReceipt(stamp: stamp, isCacheable: false))
-        case .notOwner(let placement): return .failed(client.refused(under: placement, by: owner, routing), notServingError)
-        case .rejected(.tooLate): return .failed(.tooLate, expiredError(for: owner))
-        case .timedOut: throw cache.owner.unacknowledgedError
-        default: return try unanswered(response, by: owner, mayHaveWritten: true)
+        case .notOwner(let placement):
+            return .failed(client.refused(under: placement, by: owner, routing), notServingError)
+        case .rejected(.tooLate):
+            return .failed(.tooLate, expiredError(for: owner))
+        case .timedOut:
+            throw cache.owner.unacknowledgedError
+        default:
+            return try unanswered(response, by: owner, mayHaveWritten: true)
         }
     }
 
@@ -418,21 +526,36 @@ extension PrimaryBackupCache {
     /// Returns why the owner has not answered, or throws if the response ends the operation.
     private func unansweredReason(_ response: Response, of owner: PeerID) throws -> CallerOperation.TransportFailure {
         switch response {
-        case .unanswered(.unreachable): .unreachable
-        case .unanswered(.closed): .closed
-        case .unanswered(.timedOut): .timedOut
-        default: throw cache.error(of: response, from: owner)
+        case .unanswered(.unreachable):
+            .unreachable
+        case .unanswered(.closed):
+            .closed
+        case .unanswered(.timedOut):
+            .timedOut
+        default:
+            throw cache.error(of: response, from: owner)
         }
     }
 
     /// - Parameter mayHaveWritten: Whether the unanswered request was one that modifies the key.
     package func unanswered<Result>(_ response: Response, by owner: PeerID, mayHaveWritten: Bool) throws -> KeyClient.Attempt<Result> {
-        let reason = try unansweredReason(response, of: owner), mayHaveWritten = mayHaveWritten && reason != .unreachable
-        let failure: PeerCallError? = if case .unanswered(let failure) = response { failure } else { nil }
+        let reason = try unansweredReason(response, of: owner)
+        let mayHaveWritten = mayHaveWritten && reason != .unreachable
+        let failure: PeerCallError? =
+            if case .unanswered(let failure) = response {
+                failure
+            } else {
+                nil
+            }
         guard !cluster.tasks.isStopped else {
-            guard mayHaveWritten else { throw EngineError(.shuttingDown, "The peer has stopped.") }
+            guard mayHaveWritten else {
+                throw EngineError(.shuttingDown, "The peer has stopped.")
+            }
             throw EngineError(
-                .indeterminate, "This peer stopped before the key's owner (peer \(owner)) acknowledged the write.", underlying: failure)
+                .indeterminate,
+                "This peer stopped before the key's owner (peer \(owner)) acknowledged the write.",
+                underlying: failure
+            )
         }
         let error =
             mayHaveWritten
@@ -445,7 +568,8 @@ extension PrimaryBackupCache {
         EngineError(
             .peerUnreachable,
             "The key's owner (peer \(owner)) read the request after requestTimeout (\(cluster.requestTimeout)) had passed, or the clocks "
-                + "of the two peers differ by that much.")
+                + "of the two peers differ by that much."
+        )
     }
 
     /// Returns a failed attempt for a key that this peer owns but cannot serve right now. The caller retries if a takeover is running or

@@ -16,7 +16,9 @@ package struct KeyList: Sendable {
         hashes.reserveCapacity(count)
         endOffsets.reserveCapacity(count)
         var capacity = 16
-        while capacity < 2 * count { capacity *= 2 }
+        while capacity < 2 * count {
+            capacity *= 2
+        }
         table = Array(repeating: 0, count: capacity)
     }
 
@@ -25,10 +27,14 @@ package struct KeyList: Sendable {
 
     package subscript(_ index: Int) -> Range<Int> { wireRange(index).lowerBound + WireKeys.lengthBytes..<endOffsets[index] }
 
-    package func key(_ index: Int) -> HashedKey { HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index]) }
+    package func key(_ index: Int) -> HashedKey {
+        HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index])
+    }
 
     /// Returns the key's range in `bytes`, including its length prefix.
-    func wireRange(_ index: Int) -> Range<Int> { (index == 0 ? 0 : endOffsets[index - 1])..<endOffsets[index] }
+    func wireRange(_ index: Int) -> Range<Int> {
+        (index == 0 ? 0 : endOffsets[index - 1])..<endOffsets[index]
+    }
 
     /// Appends a key unless the list already contains it.
     /// - Returns: The index of the new or existing key.
@@ -37,21 +43,29 @@ package struct KeyList: Sendable {
     package mutating func insert(_ key: UnsafeRawBufferPointer) -> Int {
         let hash = secret.hash(key)
         let position = probe(hash) { index in hashes[index] == hash && bytes[self[index]].elementsEqual(key) }
-        guard table[position] == 0 else { return table[position] - 1 }
+        guard table[position] == 0 else {
+            return table[position] - 1
+        }
         WireKeys.append(key, to: &bytes)
         hashes.append(hash)
         endOffsets.append(bytes.count)
         table[position] = count
-        guard 2 * count > table.count else { return count - 1 }
+        guard 2 * count > table.count else {
+            return count - 1
+        }
         table = Array(repeating: 0, count: 2 * table.count)
-        for (index, hash) in hashes.enumerated() { table[self.probe(hash) { _ in false }] = index + 1 }
+        for (index, hash) in hashes.enumerated() {
+            table[self.probe(hash) { _ in false }] = index + 1
+        }
         return count - 1
     }
 
     /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
     private func probe(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
         var position = Int(truncatingIfNeeded: hash) & (table.count - 1)
-        while table[position] != 0, !isKey(table[position] - 1) { position = (position + 1) & (table.count - 1) }
+        while table[position] != 0, !isKey(table[position] - 1) {
+            position = (position + 1) & (table.count - 1)
+        }
         return position
     }
 }
@@ -75,5 +89,9 @@ package final class BatchValue: Sendable {
     /// The key's near-cache token, taken before the read began.
     package let token: NearStore.Token?
 
-    init(_ found: FoundValue, _ key: HashedKey, _ token: NearStore.Token?) { (self.found, self.key, self.token) = (found, key, token) }
+    init(_ found: FoundValue, _ key: HashedKey, _ token: NearStore.Token?) {
+        self.found = found
+        self.key = key
+        self.token = token
+    }
 }

@@ -1,10 +1,17 @@
 extension UntypedCache {
     /// Reads many keys at once. Keys whose result is `unresolved` must be read individually.
     package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
-        let fenced = indicesNeedingFence(in: keys), recorder = beginRecordedRead()
+        let fenced = indicesNeedingFence(in: keys)
+        let recorder = beginRecordedRead()
         var results =
-            if let nested = NestedBatchRead(self) { try await nested.readMany(keys) } else { try await consistency.readMany(keys) }
-        for index in fenced { results[index] = .unresolved }
+            if let nested = NestedBatchRead(self) {
+                try await nested.readMany(keys)
+            } else {
+                try await consistency.readMany(keys)
+            }
+        for index in fenced {
+            results[index] = .unresolved
+        }
         guard let recorder else { return results }
         for (index, result) in results.enumerated() {
             switch result {
@@ -14,10 +21,13 @@ extension UntypedCache {
             // Only an individual read renews an input.
             case .cacheable(let value) where loader != nil && recorder.renewal?.applies(to: value.found) == true:
                 results[index] = .unresolved
-            case .cacheable(let value): recorder.record(keys.hashes[index], in: self, value.found)
-            case .absent where loader != nil && !mayServeStale: recorder.record(keys.hashes[index], in: self, nil)
+            case .cacheable(let value):
+                recorder.record(keys.hashes[index], in: self, value.found)
+            case .absent where loader != nil && !mayServeStale:
+                recorder.record(keys.hashes[index], in: self, nil)
             // The recorder needs the value's tags and TTL, or the TTL of a cached absence, which only an individual read returns.
-            case .bytes, .absent, .unresolved: results[index] = .unresolved
+            case .bytes, .absent, .unresolved:
+                results[index] = .unresolved
             }
         }
         recorder.endRead()
@@ -31,17 +41,26 @@ extension UntypedCache {
     ///   - operation: The operation, which receives the index of a key.
     /// - Returns: The results with their indices, in no particular order.
     package func loadMany<Output: Sendable>(
-        count: Int, until deadline: Int64 = .max, _ operation: @escaping @Sendable (Int) async throws -> Output
+        count: Int,
+        until deadline: Int64 = .max,
+        _ operation: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
         try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, elapsed: Int64).self) { group in
-            var limiter = LoadLimiter(count: count, batch: loader?.batchSize ?? 1), results: [(Int, Output)] = [], slowest: Int64 = 0
+            var limiter = LoadLimiter(count: count, batch: loader?.batchSize ?? 1)
+            var results: [(Int, Output)] = []
+            var slowest: Int64 = 0
             results.reserveCapacity(count)
             var refusal: (any Error)?
             while true {
                 while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let index = limiter.start() {
                     group.addTask {
-                        let startedAt = ClusterClock.monotonicNanoseconds, result: Result<Output, any Error>
-                        do { result = .success(try await operation(index)) } catch { result = .failure(error) }
+                        let startedAt = ClusterClock.monotonicNanoseconds
+                        let result: Result<Output, any Error>
+                        do {
+                            result = .success(try await operation(index))
+                        } catch {
+                            result = .failure(error)
+                        }
                         return (index, result, ClusterClock.monotonicNanoseconds - startedAt)
                     }
                 }
@@ -54,16 +73,21 @@ extension UntypedCache {
                 case .failure(let error as any CodedError) where error.kind == .overloaded:
                     refusal = error
                     limiter.ended(refused: index)
-                case .failure(let error): throw error
+                case .failure(let error):
+                    throw error
                 }
             }
-            if limiter.remainingCount > 0, let refusal { throw refusal }
+            if limiter.remainingCount > 0, let refusal {
+                throw refusal
+            }
             return results
         }
     }
 
     /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
-    package func readDeadline(keyCount: Int) -> Int64 { loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max }
+    package func readDeadline(keyCount: Int) -> Int64 {
+        loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max
+    }
 }
 
 /// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners.
@@ -79,11 +103,14 @@ extension PrimaryBackupCache {
         var indices: [Int] = []
         private var sentCount = 0
 
-        init(owner: PeerID) { self.owner = owner }
+        init(owner: PeerID) {
+            self.owner = owner
+        }
 
         mutating func next(_ keys: KeyList) -> Batch? {
             guard sentCount < indices.count else { return nil }
-            var batch = Batch(), end = sentCount
+            var batch = Batch()
+            var end = sentCount
             let last = min(indices.count, sentCount + WireLimits.keysMax)
             batch.keys.reserveCapacity(min(keys.bytes.count * (last - end) / keys.count, PrimaryBackupCache.batchBytesMax))
             keys.bytes.withUnsafeBytes { bytes in
@@ -132,7 +159,9 @@ extension PrimaryBackupCache {
                     let owner = requests[requestIndex].owner
                     group.addTask { .response(try await send(batch, of: owner), batch, requestIndex: requestIndex) }
                 }
-                for requestIndex in requests.indices { sendNext(requestIndex, &group) }
+                for requestIndex in requests.indices {
+                    sendNext(requestIndex, &group)
+                }
                 if !missing.isEmpty {
                     group.addTask {
                         .own(try await cache.loadMany(count: missing.count) { try await cache.read(missing[$0].key) })
@@ -162,10 +191,15 @@ extension PrimaryBackupCache {
     ///   - requests: Receives the keys to request from each remote owner.
     /// - Returns: The locally owned keys that missed.
     private func partitionByOwner(
-        _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ requests: inout [OwnerRequests], _ results: inout [BatchResult]
+        _ keys: KeyList,
+        _ tokens: [NearStore.Token?]?,
+        _ requests: inout [OwnerRequests],
+        _ results: inout [BatchResult]
     ) -> [Missing] {
         var own: [Int] = []
-        let routing = cluster.routing, placement = routing.placement, me = routing.myIndex
+        let routing = cluster.routing
+        let placement = routing.placement
+        let me = routing.myIndex
         // Maps an owner's index in the placement to its index in `requests`.
         var positions = [Int?](repeating: nil, count: placement.members.count)
         for index in 0..<keys.count {
@@ -186,12 +220,19 @@ extension PrimaryBackupCache {
     }
 
     private func readOwnedKeys(
-        _ own: [Int], _ keys: KeyList, _ tokens: [NearStore.Token?]?, _ routing: Routing, _ results: inout [BatchResult]
+        _ own: [Int],
+        _ keys: KeyList,
+        _ tokens: [NearStore.Token?]?,
+        _ routing: Routing,
+        _ results: inout [BatchResult]
     ) -> [Missing] {
         var missing: [Missing] = []
-        let owner = cache.owner, hashes = own.map { keys.hashes[$0] }
+        let owner = cache.owner
+        let hashes = own.map { keys.hashes[$0] }
         for (offset, index) in own.enumerated() {
-            if offset % ByteStore.prefetchBatchSize == 0 { cache.store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize)) }
+            if offset % ByteStore.prefetchBatchSize == 0 {
+                cache.store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize))
+            }
             let key = keys.key(index)
             if case .found(let found) = owner.read(key.hash, routing, lookUp: { owner.storedValue(key) }) {
                 results[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
@@ -207,24 +248,33 @@ extension PrimaryBackupCache {
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
     private func send(_ batch: Batch, of owner: PeerID) async throws -> Response {
         var callTimeout = cache.remoteLoadTimeout
-        if cache.loader == nil { callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds }
+        if cache.loader == nil {
+            callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds
+        }
         let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.keys)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         switch response {
         case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
             throw cache.error(of: response, from: owner)
-        default: return response
+        default:
+            return response
         }
     }
 
     private func applyResponse(
-        _ response: Response, _ batch: Batch, _ requests: inout OwnerRequests, _ keys: KeyList, _ tokens: [NearStore.Token?]?,
+        _ response: Response,
+        _ batch: Batch,
+        _ requests: inout OwnerRequests,
+        _ keys: KeyList,
+        _ tokens: [NearStore.Token?]?,
         _ results: inout [BatchResult]
     ) {
         guard case .values(let body, let nearNumber) = response else { return }
         let isCacheable = cache.usesNear && cache.coherence.mayCache(nearNumber, from: requests.owner)
 
-        var hits = 0, misses = 0, isUnloaded = false
+        var hits = 0
+        var misses = 0
+        var isUnloaded = false
         body.withUnsafeReadableBytes { bytes in
             for item in WireItems(bytes) where item.index < batch.indices.count {
                 let index = batch.indices[batch.indices.startIndex + item.index]
@@ -246,7 +296,12 @@ extension PrimaryBackupCache {
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
                 let ownedBytes = ByteBuffer(bytes: value.readableBytesView)
                 let found = FoundValue(
-                    bytes: ownedBytes, stamp: metadata.stamp, ttlMilliseconds: metadata.ttlMilliseconds, source: .peer, tags: metadata.tags)
+                    bytes: ownedBytes,
+                    stamp: metadata.stamp,
+                    ttlMilliseconds: metadata.ttlMilliseconds,
+                    source: .peer,
+                    tags: metadata.tags
+                )
                 results[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
             }
         }
@@ -255,6 +310,12 @@ extension PrimaryBackupCache {
         // The owner ran out of time or space for the remaining keys. If many remain, send another batch. Otherwise, read them one by one.
         let remaining = batch.indices.count - hits - misses
         guard remaining > LoadLimiter.maxConcurrency, hits + misses > 0, !isUnloaded else { return }
-        requests.indices += batch.indices.filter { if case .unresolved = results[$0] { true } else { false } }
+        requests.indices += batch.indices.filter {
+            if case .unresolved = results[$0] {
+                true
+            } else {
+                false
+            }
+        }
     }
 }

@@ -15,6 +15,7 @@ package final class WriteJournal: Sendable {
             return true
         }
     }
+
     private let state: Lock<State>
     private static let maxConcurrentPolls = 8
     private let cluster: Cluster
@@ -23,7 +24,10 @@ package final class WriteJournal: Sendable {
     private let pendingRemovals: PendingRemovals
 
     init(cluster: Cluster, lease: LeaseKeeper, replication: ReplicationTracker, pendingRemovals: PendingRemovals, bytesMax: Int) {
-        (self.cluster, self.lease, self.replication, self.pendingRemovals) = (cluster, lease, replication, pendingRemovals)
+        self.cluster = cluster
+        self.lease = lease
+        self.replication = replication
+        self.pendingRemovals = pendingRemovals
         state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
     }
 
@@ -44,7 +48,11 @@ package final class WriteJournal: Sendable {
 
     /// Empties the journal after the clock has moved backwards. The recorded writes need no replay, because they never reached other peers.
     package func reset() {
-        state.withLock { state in for owner in state.journal.owners(after: nil) { _ = state.journal.take(of: owner) } }
+        state.withLock { state in
+            for owner in state.journal.owners(after: nil) {
+                _ = state.journal.take(of: owner)
+            }
+        }
     }
 
     /// Asks live owners how far they have replicated. If an owner is gone, replays the writes that were sent to it. Called every 100 ms and
@@ -52,7 +60,8 @@ package final class WriteJournal: Sendable {
     /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, even if this peer's ownership
     ///   lease is still valid. Members can declare a peer dead before its lease lapses if their connections to it are refused.
     package func tick(wasDeclaredDead: Bool = false) {
-        let view = cluster.routing.view, generation = lease.generation
+        let view = cluster.routing.view
+        let generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)
         state.withLock { state in
             let replayed = state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) {
@@ -68,11 +77,15 @@ package final class WriteJournal: Sendable {
             let isStarted = cluster.tasks.start { [self] in
                 let clock = owner == cluster.me ? replication.replicatedThrough : await replication.replicatedThrough(at: owner)
                 self.state.withLock { state in
-                    if let clock { state.journal.removeReplicated(through: clock, by: owner) }
+                    if let clock {
+                        state.journal.removeReplicated(through: clock, by: owner)
+                    }
                     state.polling.remove(owner)
                 }
             }
-            if isStarted == nil { state.withLock { _ = $0.polling.remove(owner) } }
+            if isStarted == nil {
+                state.withLock { _ = $0.polling.remove(owner) }
+            }
         }
     }
 }

@@ -5,7 +5,10 @@ extension UntypedCache {
         /// The encoded value, or `nil` to remove the key.
         package let value: ByteBuffer?
 
-        package init(key: HashedKey, value: ByteBuffer?) { (self.key, self.value) = (key, value) }
+        package init(key: HashedKey, value: ByteBuffer?) {
+            self.key = key
+            self.value = value
+        }
 
         package var byteCount: Int { key.bytes.count + (value?.readableBytes ?? 0) }
     }
@@ -16,29 +19,37 @@ extension UntypedCache {
     ///   - start: The monotonic time at which the call began.
     /// - Throws: The first error. Other pairs may have been written.
     package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
-        let deadline = deadline(of: pairs, since: start), unwritten = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
+        let deadline = deadline(of: pairs, since: start)
+        let unwritten = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
         do {
             _ = try await loadMany(count: unwritten.count) {
                 try await self.write(pairs[unwritten[$0].index], ttl: ttl, jitter, until: deadline)
             }
-        } catch { throw unwritten.contains(where: \.mayBeWritten) ? KeyClient.indeterminate(error) : error }
+        } catch {
+            throw unwritten.contains(where: \.mayBeWritten) ? KeyClient.indeterminate(error) : error
+        }
     }
 
     /// Like `writeMany`, but a failure affects only its own pair.
     /// - Returns: The error for each pair, or `nil` where the write succeeded.
     package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
-        let deadline = deadline(of: pairs, since: start), unwritten = await sendMany(pairs, ttl: ttl, .none, until: deadline)
+        let deadline = deadline(of: pairs, since: start)
+        let unwritten = await sendMany(pairs, ttl: ttl, .none, until: deadline)
         return await withTaskGroup(of: (Int, (any Error)?).self) { group in
             for entry in unwritten {
                 group.addTask {
-                    do { try await self.write(pairs[entry.index], ttl: ttl, .none, until: deadline) } catch {
+                    do {
+                        try await self.write(pairs[entry.index], ttl: ttl, .none, until: deadline)
+                    } catch {
                         return (entry.index, self.recordFailure(entry.mayBeWritten ? KeyClient.indeterminate(error) : error))
                     }
                     return (entry.index, nil)
                 }
             }
             var errors = [(any Error)?](repeating: nil, count: pairs.count)
-            for await (index, error) in group { errors[index] = error }
+            for await (index, error) in group {
+                errors[index] = error
+            }
             return errors
         }
     }
@@ -49,7 +60,9 @@ extension UntypedCache {
         /// Whether the pair was in a request that got no response, and so may already have been written.
         var mayBeWritten = false
 
-        init(_ index: Int) { self.index = index }
+        init(_ index: Int) {
+            self.index = index
+        }
     }
 
     private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
@@ -59,19 +72,27 @@ extension UntypedCache {
     private func write(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {
         let pairTTL = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: cluster.clock.reading()) }
         try await Deadline.limit(to: deadline) {
-            if let value = pair.value { _ = try await set(value, ttl: pairTTL, under: pair.key) } else { _ = try await remove(pair.key) }
+            if let value = pair.value {
+                _ = try await set(value, ttl: pairTTL, under: pair.key)
+            } else {
+                _ = try await remove(pair.key)
+            }
         }
     }
 
     private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
         let canBatch = votes == nil && options.ackedBy == 1 && backingStore == nil && !types.isVersioned && pairs.count > 1
-        guard canBatch else { return pairs.indices.map(UnwrittenPair.init) }
+        guard canBatch else {
+            return pairs.indices.map(UnwrittenPair.init)
+        }
         return await changing(.keys(pairs.map(\.key.hash)), until: deadline) { await sendBatches(pairs, ttl: ttl, jitter, until: deadline) }
     }
 
     private func sendBatches(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
         let routing = cluster.routing
-        var indicesByOwner: [(owner: PeerID, indices: [Int])] = [], retries: [UnwrittenPair] = [], own: [Int] = []
+        var indicesByOwner: [(owner: PeerID, indices: [Int])] = []
+        var retries: [UnwrittenPair] = []
+        var own: [Int] = []
         for (index, pair) in pairs.enumerated() {
             guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, cluster.valueBytesMax) else {
                 retries.append(UnwrittenPair(index))
@@ -91,7 +112,9 @@ extension UntypedCache {
                 group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, callTimeout) }
             }
             retries += await storeMany(own, of: pairs, ttl: ttl, jitter)
-            for await ownerRetries in group { retries += ownerRetries }
+            for await ownerRetries in group {
+                retries += ownerRetries
+            }
             return retries
         }
     }
@@ -101,16 +124,20 @@ extension UntypedCache {
 
     /// Writes keys that this peer owns. It sends many writes, and then waits for one response per replica instead of one per write.
     private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
-        var replicaIDs: [PeerID] = [], byteCount = 0, unwritten: [UnwrittenPair] = []
+        var replicaIDs: [PeerID] = []
+        var byteCount = 0
+        var unwritten: [UnwrittenPair] = []
         for (position, index) in indices.enumerated() {
             if byteCount > Self.maxUnacknowledgedBytes {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
                 guard await waitForReplicas(replicaIDs), !Task.isCancelled else {
                     return unwritten + indices[position...].map(UnwrittenPair.init)
                 }
-                (replicaIDs, byteCount) = ([], 0)
+                replicaIDs = []
+                byteCount = 0
             }
-            let key = pairs[index].key, sequenceNumber = pendingRemovals.sequenceNumber
+            let key = pairs[index].key
+            let sequenceNumber = pendingRemovals.sequenceNumber
             byteCount += pairs[index].byteCount
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
             let content = pairs[index].value.map { Content.value($0, ttl: pairTTL, isFill: false) } ?? .tombstone()
@@ -120,8 +147,12 @@ extension UntypedCache {
                 continue
             }
             // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
-            if !stored.others.isEmpty { writes.journal.record(key, of: self, stored.stamp, at: cluster.me) }
-            for replica in stored.others where !replicaIDs.contains(replica) { replicaIDs.append(replica) }
+            if !stored.others.isEmpty {
+                writes.journal.record(key, of: self, stored.stamp, at: cluster.me)
+            }
+            for replica in stored.others where !replicaIDs.contains(replica) {
+                replicaIDs.append(replica)
+            }
             pendingRemovals.discard(key, of: self, upTo: sequenceNumber)
             counters.add(content.isRemoval ? .removes : .sets)
         }
@@ -143,13 +174,22 @@ extension UntypedCache {
 
     /// Writes keys that another peer owns. The requests are sent one at a time, so that they do not fill the connection's queue.
     private func send(
-        _ indices: [Int], of pairs: [Pair], to owner: PeerID, ttl: Duration?, _ jitter: Jitter, _ callTimeout: RequestTimeout
+        _ indices: [Int],
+        of pairs: [Pair],
+        to owner: PeerID,
+        ttl: Duration?,
+        _ jitter: Jitter,
+        _ callTimeout: RequestTimeout
     ) async -> [UnwrittenPair] {
         let isRemoval = pairs[0].value == nil
-        var rest = indices[...], retries: [UnwrittenPair] = []
+        var rest = indices[...]
+        var retries: [UnwrittenPair] = []
         while !rest.isEmpty {
-            if replicator.lease.isCutOff(from: owner) { return retries + rest.map(UnwrittenPair.init) }
-            var bytes: [UInt8] = [], count = 0
+            if replicator.lease.isCutOff(from: owner) {
+                return retries + rest.map(UnwrittenPair.init)
+            }
+            var bytes: [UInt8] = []
+            var count = 0
             for index in rest.prefix(WireLimits.keysMax) {
                 let pair = pairs[index]
                 guard bytes.count + pair.byteCount < WireLimits.chunkBytes / 2 else { break }
@@ -167,7 +207,9 @@ extension UntypedCache {
             guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
                 var unwritten = rest.map(UnwrittenPair.init)
                 if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
-                    for position in 0..<count { unwritten[position].mayBeWritten = true }
+                    for position in 0..<count {
+                        unwritten[position].mayBeWritten = true
+                    }
                 }
                 return retries + unwritten
             }

@@ -6,7 +6,9 @@
 package final class DependencyGraph: Sendable {
     /// The state of one cache. It belongs to the cache's name, so it is kept when a registration replaces a hosted cache.
     package final class Node: Sendable {
-        fileprivate let isInput = Atomic(false), isDependent = Atomic(false), hasChanged = Atomic(false)
+        fileprivate let isInput = Atomic(false)
+        fileprivate let isDependent = Atomic(false)
+        fileprivate let hasChanged = Atomic(false)
         let removals = Lock(DerivedRemovalQueue())
         let supersededKeys = SupersededKeys()
         let loadedEntries = LoadedEntries()
@@ -15,7 +17,9 @@ package final class DependencyGraph: Sendable {
         /// Whether the cache is wrapped in a type that an application cannot list in `dependsOn`.
         let isInternal = Atomic(false)
 
-        package func markInternal() { isInternal.store(true, ordering: .relaxed) }
+        package func markInternal() {
+            isInternal.store(true, ordering: .relaxed)
+        }
 
         package var hasDependents: Bool { isInput.load(ordering: .sequentiallyConsistent) }
         var hasInputs: Bool { isDependent.load(ordering: .relaxed) }
@@ -24,7 +28,9 @@ package final class DependencyGraph: Sendable {
         /// consistent, so either this call sees a new dependency, or ``DependencyGraph/add(_:dependsOn:isRelayed:)`` sees the change.
         @inline(__always)
         package func noteChange() -> Bool {
-            if !hasChanged.load(ordering: .sequentiallyConsistent) { hasChanged.store(true, ordering: .sequentiallyConsistent) }
+            if !hasChanged.load(ordering: .sequentiallyConsistent) {
+                hasChanged.store(true, ordering: .sequentiallyConsistent)
+            }
             return hasDependents
         }
     }
@@ -45,7 +51,10 @@ package final class DependencyGraph: Sendable {
     private let cluster: Cluster
     private let caches: CacheRegistry
 
-    init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
+    init(cluster: Cluster, caches: CacheRegistry) {
+        self.cluster = cluster
+        self.caches = caches
+    }
 
     func node(_ name: String) -> Node {
         state.withLock { state in
@@ -62,40 +71,58 @@ package final class DependencyGraph: Sendable {
     package func add(_ name: String, dependsOn inputs: [String], isRelayed: Bool = false) -> Bool {
         let added = state.withLock { state -> [String] in
             guard state.edgeCount < Self.edgesMax else { return [] }
-            if !isRelayed || state.announcedInputs[name] == nil { state.announcedInputs[name] = inputs }
+            if !isRelayed || state.announcedInputs[name] == nil {
+                state.announcedInputs[name] = inputs
+            }
             let added = inputs.filter { $0 != name && state.dependents[$0]?.contains(name) != true }
-            for input in added { state.dependents[input, default: []].append(name) }
+            for input in added {
+                state.dependents[input, default: []].append(name)
+            }
             state.edgeCount += added.count
             return added
         }
-        if added.isEmpty { return false }
+        if added.isEmpty {
+            return false
+        }
         node(name).isDependent.store(true, ordering: .relaxed)
-        for input in added { node(input).isInput.store(true, ordering: .sequentiallyConsistent) }
+        for input in added {
+            node(input).isInput.store(true, ordering: .sequentiallyConsistent)
+        }
         // Other peers may have derived values that this process's earlier changes to a direct or indirect input did not remove.
         for cache in caches.all where !cluster.lifecycle.isAlone && node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) {
             let isInput = added.contains(cache.name) || dependents(of: cache.name).contains { added.contains($0.name) }
-            if isInput { cache.startRemovingDerivedValues(of: .all) }
+            if isInput {
+                cache.startRemovingDerivedValues(of: .all)
+            }
         }
         return true
     }
 
     /// Returns every input that any peer has declared for a cache.
-    package func allInputs(of name: String) -> [String] { state.withLock(\.dependents).filter { $0.value.contains(name) }.keys.sorted() }
+    package func allInputs(of name: String) -> [String] {
+        state.withLock(\.dependents).filter { $0.value.contains(name) }.keys.sorted()
+    }
 
     /// The inputs that this peer passes on when it announces a cache that it only hosts.
-    package func announcedInputs(of name: String) -> [String] { state.withLock { $0.announcedInputs[name] ?? [] } }
+    package func announcedInputs(of name: String) -> [String] {
+        state.withLock { $0.announcedInputs[name] ?? [] }
+    }
 
     /// Returns the direct and indirect dependents of a cache. Each comes after all of its inputs, unless they form a cycle.
     func dependents(of name: String) -> [UntypedCache] {
         let edges = state.withLock(\.dependents)
-        var visited: Set = [name], finished: [String] = [], path = [(name: name, next: 0)]
+        var visited: Set = [name]
+        var finished: [String] = []
+        var path = [(name: name, next: 0)]
         while let (current, next) = path.popLast() {
             guard let dependents = edges[current], next < dependents.count else {
                 finished.append(current)
                 continue
             }
             path.append((current, next + 1))
-            if visited.insert(dependents[next]).inserted { path.append((dependents[next], 0)) }
+            if visited.insert(dependents[next]).inserted {
+                path.append((dependents[next], 0))
+            }
         }
         // A test may release its standalone peer, which empties the registry, and keep using the caches.
         let found = finished.dropLast().reversed().compactMap { name in caches[name] ?? caches.inUse.last { $0.name == name } }

@@ -16,13 +16,19 @@ extension HashedTag {
     static let expiringInput = HashedTag(rawValue: .max - 2)
 
     /// The bits are inverted to distinguish a key from a tag that has the same name.
-    static func input(keyHash: UInt64) -> HashedTag { HashedTag(rawValue: ~keyHash) }
+    static func input(keyHash: UInt64) -> HashedTag {
+        HashedTag(rawValue: ~keyHash)
+    }
 
     /// The tag of all values that were derived from `cache`.
-    static func input(_ cache: UntypedCache) -> HashedTag { HashedTag(rawValue: cache.hash([]) ^ 0x9E37_79B9_7F4A_7C15) }
+    static func input(_ cache: UntypedCache) -> HashedTag {
+        HashedTag(rawValue: cache.hash([]) ^ 0x9E37_79B9_7F4A_7C15)
+    }
 
     /// The tag of values that were derived from a missing key of `cache`. An absence has no tags, so any tag removal may concern it.
-    static func absence(_ cache: UntypedCache) -> HashedTag { HashedTag(rawValue: input(cache).rawValue ^ 1) }
+    static func absence(_ cache: UntypedCache) -> HashedTag {
+        HashedTag(rawValue: input(cache).rawValue ^ 1)
+    }
 }
 
 /// Groups the changes to one input cache into batches, so that concurrent writers share the requests that remove derived values.
@@ -53,16 +59,22 @@ extension UntypedCache {
     ///   - deadline: The deadline of the whole call, in monotonic nanoseconds. The default is that of a single-key call.
     @inline(__always)
     package func changing<Result>(
-        _ change: @autoclosure () -> InputChange?, until deadline: Int64? = nil, _ write: () async throws -> Result
+        _ change: @autoclosure () -> InputChange?,
+        until deadline: Int64? = nil,
+        _ write: () async throws -> Result
     ) async rethrows -> Result {
         let deadline = deadline ?? (dependencyNode.hasDependents ? cluster.makeDeadline().nanoseconds : nil)
         do {
             let result = try await write()
-            if dependencyNode.noteChange(), let change = change() { await removeDerivedValues(of: change, until: deadline) }
+            if dependencyNode.noteChange(), let change = change() {
+                await removeDerivedValues(of: change, until: deadline)
+            }
             return result
         } catch {
             // A write that has failed may still have taken effect.
-            if let change = change() { queueRemovalOfDerivedValues(of: change) }
+            if let change = change() {
+                queueRemovalOfDerivedValues(of: change)
+            }
             throw error
         }
     }
@@ -77,21 +89,30 @@ extension UntypedCache {
     }
 
     /// Removes derived values in the background. Use this for a change that no caller in this process is waiting for.
-    package func startRemovingDerivedValues(of change: InputChange) { if dependencyNode.noteChange() { _ = submit(change) } }
+    package func startRemovingDerivedValues(of change: InputChange) {
+        if dependencyNode.noteChange() {
+            _ = submit(change)
+        }
+    }
 
     /// Hides derived values from this process, and leaves their removal to ``PendingRemovals``. A successful retry is itself a change to
     /// the dependent cache, so the levels below that cache are then removed once more, in the right order.
     func queueRemovalOfDerivedValues(of change: InputChange) {
         guard dependencyNode.noteChange() else { return }
         let tags = derivedTags(of: change) + [.anyInput]
-        for dependent in dependencies.dependents(of: name) { dependent.queueRemoval(of: tags) }
+        for dependent in dependencies.dependents(of: name) {
+            dependent.queueRemoval(of: tags)
+        }
     }
 
     private func derivedTags(of change: InputChange) -> [HashedTag] {
         switch change {
-        case .keys(let hashes): hashes.map(HashedTag.input(keyHash:))
-        case .tags(let tags): tags + [.absence(self)]
-        case .all: [.input(self)]
+        case .keys(let hashes):
+            hashes.map(HashedTag.input(keyHash:))
+        case .tags(let tags):
+            tags + [.absence(self)]
+        case .all:
+            [.input(self)]
         }
     }
 
@@ -102,11 +123,15 @@ extension UntypedCache {
             queue.next = batch
             queue.changeCount += 1
             queue.tags += tags
-            if queue.tags.count > DerivedRemovalQueue.tagsMax { queue.tags = [.input(self)] }
+            if queue.tags.count > DerivedRemovalQueue.tagsMax {
+                queue.tags = [.input(self)]
+            }
             return (batch, exchange(&queue.isRunning, with: true))
         }
         if !wasRunning, cluster.tasks.start({ await self.runBatches() }) == nil {
-            while let (batch, tags, _) = takeBatch() { end(batch, unremoved: tags) }
+            while let (batch, tags, _) = takeBatch() {
+                end(batch, unremoved: tags)
+            }
         }
         return batch
     }
@@ -125,7 +150,9 @@ extension UntypedCache {
             // Look for other writers before resuming this batch's writers, whose next changes would look like concurrent ones.
             let isBusy = changeCount > 1 || dependencyNode.removals.withLock { $0.next != nil }
             end(batch, unremoved: isRemoved ? nil : tags)
-            if isBusy { try? await ClusterClock.sleep(for: DerivedRemovalQueue.collectionTime) }
+            if isBusy {
+                try? await ClusterClock.sleep(for: DerivedRemovalQueue.collectionTime)
+            }
         }
     }
 
@@ -142,7 +169,9 @@ extension UntypedCache {
     }
 
     private func end(_ batch: DerivedRemovalQueue.Batch, unremoved: [HashedTag]?) {
-        if let unremoved { queueRemovalOfDerivedValues(of: .tags(unremoved)) }
+        if let unremoved {
+            queueRemovalOfDerivedValues(of: .tags(unremoved))
+        }
         batch.hasEnded.store(true, ordering: .releasing)
         batch.signal.notify()
     }

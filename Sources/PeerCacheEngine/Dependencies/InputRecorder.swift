@@ -19,10 +19,16 @@ package final class InputRecorder: Sendable {
         mutating func insert(_ added: some Sequence<HashedTag>) {
             tags.formUnion(added)
             hasOverflowed = hasOverflowed || tags.count > ValueTags.countMax
-            if tags.count > ValueTags.countMax || tags.contains(.anyInput) || tags.contains(.wildcard) { tags = [.anyInput] }
+            if tags.count > ValueTags.countMax || tags.contains(.anyInput) || tags.contains(.wildcard) {
+                tags = [.anyInput]
+            }
         }
 
-        mutating func limitTTL(to limit: Duration?) { if let limit { ttl = min(ttl ?? limit, limit) } }
+        mutating func limitTTL(to limit: Duration?) {
+            if let limit {
+                ttl = min(ttl ?? limit, limit)
+            }
+        }
     }
 
     /// The properties of a value that a build has read.
@@ -48,7 +54,9 @@ package final class InputRecorder: Sendable {
     }
 
     /// Returns an empty recorder for a batch loader's call. Its reads are then added to the recorder of each key with ``merge(_:)``.
-    package func makeSibling() -> InputRecorder { InputRecorder(inputNames: inputNames, renewal: renewal, expectsReads: expectsReads) }
+    package func makeSibling() -> InputRecorder {
+        InputRecorder(inputNames: inputNames, renewal: renewal, expectsReads: expectsReads)
+    }
 
     package func merge(_ other: InputRecorder) {
         let other = other.state.withLock(\.self)
@@ -64,15 +72,23 @@ package final class InputRecorder: Sendable {
     }
 
     /// Discards the recorded reads, and makes the value depend on every entry of its input caches.
-    package func replaceWithUnknownInputs() { state.withLock { $0 = State(tags: [.anyInput]) } }
+    package func replaceWithUnknownInputs() {
+        state.withLock { $0 = State(tags: [.anyInput]) }
+    }
 
     /// Discards the recorded reads, because the value does not depend on them.
-    package func discardInputs() { state.withLock { $0 = State() } }
+    package func discardInputs() {
+        state.withLock { $0 = State() }
+    }
 
     /// Keeps the value from being stored, because an input may already be stale or is not meant to be cached.
-    package func distrust() { limitTTL(to: .zero) }
+    package func distrust() {
+        limitTTL(to: .zero)
+    }
 
-    package func limitTTL(to limit: Duration?) { state.withLock { $0.limitTTL(to: limit) } }
+    package func limitTTL(to limit: Duration?) {
+        state.withLock { $0.limitTTL(to: limit) }
+    }
 
     fileprivate func beginRead(of cache: UntypedCache) {
         state.withLock { state in
@@ -81,7 +97,9 @@ package final class InputRecorder: Sendable {
         }
     }
 
-    package func endRead() { state.withLock { $0.unfinishedReads -= 1 } }
+    package func endRead() {
+        state.withLock { $0.unfinishedReads -= 1 }
+    }
 
     /// Ends a read of one key. `found` is `nil` if the key has no value.
     package func endRead(of hash: UInt64, in cache: UntypedCache, _ found: FoundValue?) {
@@ -90,7 +108,9 @@ package final class InputRecorder: Sendable {
     }
 
     package func record(_ hash: UInt64, in cache: UntypedCache, _ found: FoundValue?) {
-        if found?.source == .fallback { distrust() }
+        if found?.source == .fallback {
+            distrust()
+        }
         record(hash, in: cache, input: found.map { Input(tags: $0.tags, ttl: $0.ttl, isExpired: $0.isExpired) })
     }
 
@@ -109,7 +129,8 @@ package final class InputRecorder: Sendable {
     }
 
     private func record(_ hash: UInt64, in cache: UntypedCache, input value: Input?) {
-        let options = cache.options, absenceTTL = options.absentFor > .zero ? options.absentFor : options.ttl
+        let options = cache.options
+        let absenceTTL = options.absentFor > .zero ? options.absentFor : options.ttl
         // The absence of a derived value carries neither the tags nor the TTL of its own inputs.
         let isUnknown = value == nil && cache.dependencyNode.hasInputs
         // Inheriting the input's tags covers both tag removals and indirect inputs.
@@ -122,7 +143,9 @@ package final class InputRecorder: Sendable {
             } else {
                 state.limitTTL(to: isUnknown ? .zero : value.map(\.ttl) ?? absenceTTL)
             }
-            if cache.hasLaggingSource { state.sourceLag = max(state.sourceLag, options.sourceLag) }
+            if cache.hasLaggingSource {
+                state.sourceLag = max(state.sourceLag, options.sourceLag)
+            }
         }
     }
 
@@ -131,7 +154,9 @@ package final class InputRecorder: Sendable {
     func limitToCachedAbsence(of key: HashedKey, in cache: UntypedCache) async {
         let cluster = cache.cluster
         guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else { return distrust() }
-        if owner == cluster.me { return limitToLocalAbsence(of: key, in: cache) }
+        if owner == cluster.me {
+            return limitToLocalAbsence(of: key, in: cache)
+        }
         let message = cache.message(.fetch(allowsExpired: false, onlyIfSmall: true), key: key.bytes)
         guard case .absent(_, _, let ttl) = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
         else { return distrust() }
@@ -152,8 +177,13 @@ package final class InputRecorder: Sendable {
             }
         }
         // The loader may have reused any part of the old value. If refreshes add up to too many tags, `.anyInput` replaces them.
-        if let old, result.value != nil { inputs.insert(old.tags.tags) }
-        if inputs.unfinishedReads > 0 { (inputs.tags, inputs.ttl) = ([.anyInput], .zero) }
+        if let old, result.value != nil {
+            inputs.insert(old.tags.tags)
+        }
+        if inputs.unfinishedReads > 0 {
+            inputs.tags = [.anyInput]
+            inputs.ttl = .zero
+        }
         if inputs.tags.isEmpty {
             guard expectsReads, result.value != nil, result.isStored else { return }
             // The loader may have read its inputs in a task that has not inherited this recorder.
@@ -164,7 +194,10 @@ package final class InputRecorder: Sendable {
             cache.warnOnce(.tooManyBatchInputs)
         }
         // An absence cannot carry tags, so it is not cached.
-        guard result.value != nil else { return result.ttl = .zero }
+        guard result.value != nil else {
+            result.ttl = .zero
+            return
+        }
         // A value that was built from an expired input has expired too. It is stored only if `softTimeout` can serve it, because readers
         // would otherwise receive an ever older value.
         let servesExpiredValues = cache.staleWindow > 0 && cache.options.softTimeout != nil
@@ -175,7 +208,8 @@ package final class InputRecorder: Sendable {
             inputs.ttl = .zero
         }
         if result.tags != .tooMany {
-            let own = result.tags.tags + (inputs.ttl == nil ? [] : [.expiringInput]), all = ValueTags(own + inputs.tags)
+            let own = result.tags.tags + (inputs.ttl == nil ? [] : [.expiringInput])
+            let all = ValueTags(own + inputs.tags)
             result.tags = all == .tooMany ? ValueTags(own + [.anyInput]) : all
         }
         // Shortly after a change in another region, an input may come from a database that has not received that change yet.
@@ -230,10 +264,15 @@ extension UntypedCache {
 
     /// Calls the cache's loader, and records its inputs.
     func callLoader(
-        _ loader: ErasedLoader, for key: HashedKey, old: FoundValue?, renewal: InputRenewal? = nil
+        _ loader: ErasedLoader,
+        for key: HashedKey,
+        old: FoundValue?,
+        renewal: InputRenewal? = nil
     ) async throws -> ErasedLoader.Result? {
         try await cluster.traceLoad(cache: name) {
-            guard let recorder = makeInputRecorder(renewal: renewal) else { return try await loader.load(key.bytes, old) }
+            guard let recorder = makeInputRecorder(renewal: renewal) else {
+                return try await loader.load(key.bytes, old)
+            }
             let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder, cache: self)
             let old = old?.isReusable == true ? old : nil
             guard var result = try await context.run({ try await loader.load(key.bytes, old) }) else { return nil }

@@ -113,13 +113,18 @@ extension UntypedCache {
     /// Renews an input that the build reads with `getOrLoad`. If the reload fails, this returns `found`.
     /// - Parameter load: Runs the caller's closure. It receives the old value.
     package func renewedInput(
-        _ found: FoundValue, of key: HashedKey, renewal: InputRenewal, load: (FoundValue?) async throws -> LoadLease.Outcome
+        _ found: FoundValue,
+        of key: HashedKey,
+        renewal: InputRenewal,
+        load: (FoundValue?) async throws -> LoadLease.Outcome
     ) async -> FoundValue {
         // The closure runs in the build's own task and cannot be timed out, so it must not delay a build that readers are waiting for.
         guard renewal.reason != .miss, renewal.applies(to: found) else { return found }
         switch await reloadAtOwner(key, replacing: found.stamp, callerCanLoad: true) {
-        case .unconfirmed: return found
-        case .ended: break
+        case .unconfirmed:
+            return found
+        case .ended:
+            break
         case .lease(let lease):
             do {
                 let outcome = try await load(lease.old)
@@ -146,9 +151,12 @@ extension UntypedCache {
         }
         let request = message(.reload(replacing: stamp, callerCanLoad: callerCanLoad), key: key.bytes)
         switch await cluster.call(peer, request, timeout: remoteLoadTimeout, failsIfUnresponsive: true) {
-        case .absent: return .ended
-        case .load(let number, let old, _): return .lease(LoadLease(grantor: .remote(peer), number: number, old: old))
-        default: return .unconfirmed
+        case .absent:
+            return .ended
+        case .load(let number, let old, _):
+            return .lease(LoadLease(grantor: .remote(peer), number: number, old: old))
+        default:
+            return .unconfirmed
         }
     }
 }
@@ -159,8 +167,10 @@ extension CacheRequest {
         let cache = self.cache
         let respond: SingleFlight.Waiter = { result in
             switch result {
-            case .lease, .refused: cache.respond(reply, with: result)
-            case .value, .absent, .tooLarge, .notServing, .failed: reply.send(.absent())
+            case .lease, .refused:
+                cache.respond(reply, with: result)
+            case .value, .absent, .tooLarge, .notServing, .failed:
+                reply.send(.absent())
             }
         }
         callers.trackLoad(of: cache, for: reply, completion: respond) { waiter in

@@ -8,13 +8,19 @@ final class SupersededKeys: Sendable {
 
     private let hashes = Lock<Set<UInt64>>([])
 
-    func contains(_ key: HashedKey) -> Bool { hashes.withLock { $0.contains(key.hash) } }
+    func contains(_ key: HashedKey) -> Bool {
+        hashes.withLock { $0.contains(key.hash) }
+    }
 
-    func remove(_ key: HashedKey) { hashes.withLock { _ = $0.remove(key.hash) } }
+    func remove(_ key: HashedKey) {
+        hashes.withLock { _ = $0.remove(key.hash) }
+    }
 
     /// Adds or removes a key, depending on the result of its build.
     func update(_ key: HashedKey, after result: LoadResult) {
-        guard case .value(let built) = result, !built.isStored, built.ttlMilliseconds == 0 else { return remove(key) }
+        guard case .value(let built) = result, !built.isStored, built.ttlMilliseconds == 0 else {
+            return remove(key)
+        }
         hashes.withLock { hashes in
             if hashes.count >= Self.countMax {
                 hashes.removeAll()

@@ -20,13 +20,22 @@ package final class CacheLinks: Sendable {
     private let caches: CacheRegistry
     private let pendingRemovals: PendingRemovals
 
-    init(caches: CacheRegistry, pendingRemovals: PendingRemovals) { (self.caches, self.pendingRemovals) = (caches, pendingRemovals) }
-
-    package func add(_ name: String, replaces replacedName: String) {
-        state.withLock { if $0.links[name]?.replacedName != replacedName { $0.links[name] = Link(replacedName: replacedName) } }
+    init(caches: CacheRegistry, pendingRemovals: PendingRemovals) {
+        self.caches = caches
+        self.pendingRemovals = pendingRemovals
     }
 
-    package func nameReplaced(by name: String) -> String? { state.withLock { $0.links[name]?.replacedName } }
+    package func add(_ name: String, replaces replacedName: String) {
+        state.withLock {
+            if $0.links[name]?.replacedName != replacedName {
+                $0.links[name] = Link(replacedName: replacedName)
+            }
+        }
+    }
+
+    package func nameReplaced(by name: String) -> String? {
+        state.withLock { $0.links[name]?.replacedName }
+    }
 
     /// Returns the other caches that an invalidation of `cache` must reach.
     func beginInvalidation(of cache: UntypedCache) -> [UntypedCache] {
@@ -50,8 +59,12 @@ package final class CacheLinks: Sendable {
                 state.links[name]?.isActive = true
                 return state.invalidated
             }
-            if invalidated.contains(old.index) { pendingRemovals.enqueue(.cache(new.index)) }
-            if invalidated.contains(new.index) { pendingRemovals.enqueue(.cache(old.index)) }
+            if invalidated.contains(old.index) {
+                pendingRemovals.enqueue(.cache(new.index))
+            }
+            if invalidated.contains(new.index) {
+                pendingRemovals.enqueue(.cache(old.index))
+            }
         }
     }
 }
@@ -61,9 +74,13 @@ extension UntypedCache {
     /// - Throws: The first error, after the invalidation has ended for all caches.
     package func invalidateWithLinkedCaches(_ invalidate: @escaping @Sendable (UntypedCache) async throws -> Void) async throws {
         let linked = failure == nil ? links.beginInvalidation(of: self) : []
-        if linked.isEmpty { return try await invalidate(self) }
+        if linked.isEmpty {
+            return try await invalidate(self)
+        }
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for cache in [self] + linked { group.addTask { try await invalidate(cache) } }
+            for cache in [self] + linked {
+                group.addTask { try await invalidate(cache) }
+            }
             try await group.waitForAll()
         }
     }

@@ -34,25 +34,35 @@ struct ClusterRemoval: Sendable {
     /// Runs the removal and returns its stamp.
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run() async throws -> Stamp {
-        if cluster.isObserver, cluster.routing.placement.members.isEmpty { throw KeyClient(cluster: cluster).noOwnerError }
+        if cluster.isObserver, cluster.routing.placement.members.isEmpty {
+            throw KeyClient(cluster: cluster).noOwnerError
+        }
         let hasAllClocks = await readClocks()
         var rounds = RemovalRounds(stamp: cluster.makeStamp(above: .zero), hasAllClocks: hasAllClocks)
         while true {
             let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
-            if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) { await applyLocally(attempt) }
+            if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) {
+                await applyLocally(attempt)
+            }
             let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
-            for member in await Self.sendToAll(remaining, { await send(attempt, $0) }) { rounds.acknowledge(by: member) }
+            for member in await Self.sendToAll(remaining, { await send(attempt, $0) }) {
+                rounds.acknowledge(by: member)
+            }
             switch rounds.end(placement: cluster.routing.digest, makeStamp: { cluster.makeStamp(above: .zero) }) {
-            case .done: return rounds.stamp
-            case .restamped: continue
-            case .retry: break
+            case .done:
+                return rounds.stamp
+            case .restamped:
+                continue
+            case .retry:
+                break
             }
             try Task.checkCancellation()
             let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds
             guard retryAt < deadline else {
                 throw EngineError(
                     .indeterminate,
-                    "Cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call.")
+                    "Cache \"\(cache.name)\": not every member acknowledged the removal within requestTimeout. Retry the call."
+                )
             }
             _ = await cluster.table.waitForChange(of: attempt.placement, deadlineNanoseconds: retryAt)
         }
@@ -61,7 +71,8 @@ struct ClusterRemoval: Sendable {
     /// Reads all members' clocks, and returns whether all responded. The wait is limited to half the time left until the deadline, so that
     /// there is still time to send the removal.
     private func readClocks() async -> Bool {
-        let now = ClusterClock.monotonicNanoseconds, attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
+        let now = ClusterClock.monotonicNanoseconds
+        let attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
         return responders.count == attempt.members.count
     }
@@ -75,9 +86,15 @@ struct ClusterRemoval: Sendable {
     private static func sendToAll(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID]
     {
         await withTaskGroup(of: PeerID?.self) { group in
-            for member in members { group.addTask { await request(member) ? member.id : nil } }
+            for member in members {
+                group.addTask { await request(member) ? member.id : nil }
+            }
             var succeeded: [PeerID] = []
-            for await id in group { if let id { succeeded.append(id) } }
+            for await id in group {
+                if let id {
+                    succeeded.append(id)
+                }
+            }
             return succeeded
         }
     }
@@ -92,11 +109,16 @@ extension UntypedCache {
             await self.clearBackingStore(upTo: attempt.stamp)
         } send: { attempt, member in
             await attempt.send(
-                self.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))), to: member.id, in: self.cluster)
+                self.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))),
+                to: member.id,
+                in: self.cluster
+            )
         }
         try await changing(.all, until: removal.deadline) {
             let stamp = try await removal.run()
-            for observer in observers { observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false) }
+            for observer in observers {
+                observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false)
+            }
         }
     }
 
@@ -104,7 +126,9 @@ extension UntypedCache {
     func clearLocally(upTo stamp: Stamp) {
         store.raiseClearWatermark(index, to: stamp)
         near.raiseClearWatermark(index.value, to: stamp)
-        if renewsNearEntries { coherence.bulkInvalidations.withLock { $0.recordClear(of: nameBytes, through: stamp.clock) } }
+        if renewsNearEntries {
+            coherence.bulkInvalidations.withLock { $0.recordClear(of: nameBytes, through: stamp.clock) }
+        }
     }
 
     package func clearBackingStore(upTo stamp: Stamp) async {

@@ -12,16 +12,20 @@ package final class PendingRemovals: Sendable {
 
         var cache: CacheIndex {
             switch self {
-            case .key(let key), .older(let key, _): key.cache
-            case .tags(let cache), .cache(let cache): cache
+            case .key(let key), .older(let key, _):
+                key.cache
+            case .tags(let cache), .cache(let cache):
+                cache
             }
         }
 
         /// The number of bytes that the item counts against the memory limit.
         fileprivate var cost: Int {
             switch self {
-            case .key(let key), .older(let key, _): key.bytes.count + 192
-            case .tags, .cache: 192
+            case .key(let key), .older(let key, _):
+                key.bytes.count + 192
+            case .tags, .cache:
+                192
             }
         }
     }
@@ -31,7 +35,8 @@ package final class PendingRemovals: Sendable {
         /// was enqueued again and needs another attempt.
         var items: [Item: UInt64] = [:]
         /// The retry queue. Items are popped from the end of `next`, which is refilled from `queued`. Both may contain completed items.
-        var next: [Item] = [], queued: [Item] = []
+        var next: [Item] = []
+        var queued: [Item] = []
         /// The pending tags of each cache. Each tag has the sequence number of its latest invalidation.
         var tags: [CacheIndex: [HashedTag: UInt64]] = [:]
         var running = 0
@@ -52,21 +57,27 @@ package final class PendingRemovals: Sendable {
             queued = remaining
         }
     }
+
     private let state = Lock(State())
-    private let count = Atomic(0), lastSequenceNumber = Atomic<UInt64>(0)
+    private let count = Atomic(0)
+    private let lastSequenceNumber = Atomic<UInt64>(0)
     /// The memory limit for pending items. If it is exceeded, the affected caches are cleared instead.
     private let bytesMax: Int
 
     private static let runningMax = 64
     /// `tagCost` is how many bytes a pending tag counts against the memory limit. `tagsPerRetry` is the most tags that one retry sends.
-    private static let tagCost = 48, tagsPerRetry = 4096
+    private static let tagCost = 48
+    private static let tagsPerRetry = 4096
     package let recent = RecentInvalidations()
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let lease: LeaseKeeper
 
     init(cluster: Cluster, caches: CacheRegistry, lease: LeaseKeeper, bytesMax: Int) {
-        (self.cluster, self.caches, self.lease, self.bytesMax) = (cluster, caches, lease, bytesMax)
+        self.cluster = cluster
+        self.caches = caches
+        self.lease = lease
+        self.bytesMax = bytesMax
     }
 
     /// Whether no removal is pending. This costs one atomic load.
@@ -80,7 +91,9 @@ package final class PendingRemovals: Sendable {
 
     /// Returns whether the key's invalidation is pending. If it is, values from other peers may be stale.
     package func covers(_ key: HashedKey, of cache: UntypedCache) -> Bool {
-        if isIdle { return false }
+        if isIdle {
+            return false
+        }
         return state.withLock { $0.items[.key(OwnedKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
     }
 
@@ -89,13 +102,17 @@ package final class PendingRemovals: Sendable {
         let items = state.withLock { Array($0.items.keys) }
         return items.compactMap { item -> OwnedKey? in
             switch item {
-            case .key(let key), .older(let key, _): return key
-            case .tags, .cache: return nil
+            case .key(let key), .older(let key, _):
+                return key
+            case .tags, .cache:
+                return nil
             }
         }
     }
 
-    func hasTags(in cache: CacheIndex) -> Bool { !isIdle && state.withLock { $0.tags[cache] != nil } }
+    func hasTags(in cache: CacheIndex) -> Bool {
+        !isIdle && state.withLock { $0.tags[cache] != nil }
+    }
 
     package func covers(_ tags: ValueTags, in cache: CacheIndex) -> Bool {
         guard !isIdle, !tags.isEmpty, let pending = state.withLock({ $0.tags[cache] }) else { return false }
@@ -104,7 +121,11 @@ package final class PendingRemovals: Sendable {
         }
     }
 
-    func enqueue(_ tags: [HashedTag], in cache: CacheIndex) { if !tags.isEmpty { enqueue(.tags(cache), tags: tags) } }
+    func enqueue(_ tags: [HashedTag], in cache: CacheIndex) {
+        if !tags.isEmpty {
+            enqueue(.tags(cache), tags: tags)
+        }
+    }
 
     func enqueue(_ item: Item, tags: [HashedTag] = []) {
         change { state in
@@ -112,14 +133,23 @@ package final class PendingRemovals: Sendable {
             for tag in tags where state.tags[item.cache, default: [:]].updateValue(number, forKey: tag) == nil {
                 state.bytes += Self.tagCost
             }
-            if case .key(let key) = item, state.items[.cache(key.cache)] != nil { return state.items[.cache(key.cache)] = number }
+            if case .key(let key) = item, state.items[.cache(key.cache)] != nil {
+                state.items[.cache(key.cache)] = number
+                return
+            }
             enter(item, number, &state)
             guard state.bytes > bytesMax else { return }
             dropReplaysOfPlainWrites(number, &state)
             guard state.bytes > bytesMax else { return }
             let caches = Set(state.items.keys.map(\.cache))  // The order does not matter.
-            (state.items, state.tags, state.next, state.queued, state.bytes) = ([:], [:], [], [], 0)
-            for cache in caches { enter(.cache(cache), number, &state) }
+            state.items = [:]
+            state.tags = [:]
+            state.next = []
+            state.queued = []
+            state.bytes = 0
+            for cache in caches {
+                enter(.cache(cache), number, &state)
+            }
         }
     }
 
@@ -151,7 +181,9 @@ package final class PendingRemovals: Sendable {
     }
 
     /// Returns whether a write that began at this ``sequenceNumber`` may be missing from the journal.
-    func hasJournalOverflowed(since number: UInt64) -> Bool { state.withLock { $0.lastOverflowNumber > number } }
+    func hasJournalOverflowed(since number: UInt64) -> Bool {
+        state.withLock { $0.lastOverflowNumber > number }
+    }
 
     private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
         // If the item is already pending, do not queue it twice. It is either in the queue, or will return there after its current attempt.
@@ -160,7 +192,11 @@ package final class PendingRemovals: Sendable {
         state.bytes += item.cost
     }
 
-    private func drop(_ item: Item, _ state: inout State) { if state.items.removeValue(forKey: item) != nil { state.bytes -= item.cost } }
+    private func drop(_ item: Item, _ state: inout State) {
+        if state.items.removeValue(forKey: item) != nil {
+            state.bytes -= item.cost
+        }
+    }
 
     /// The latest sequence number. Read it before a write, and pass it to ``discard(_:of:upTo:)`` afterwards.
     var sequenceNumber: UInt64 { lastSequenceNumber.load(ordering: .relaxed) }
@@ -169,10 +205,14 @@ package final class PendingRemovals: Sendable {
     /// - Parameter lastNumber: The sequence number from before the write. An invalidation with a higher number stays pending.
     package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
-        if isIdle || cache.types.isVersioned { return }
+        if isIdle || cache.types.isVersioned {
+            return
+        }
         change { state in
             let item = Item.key(OwnedKey(key, of: cache))
-            if let number = state.items[item], number <= lastNumber { drop(item, &state) }
+            if let number = state.items[item], number <= lastNumber {
+                drop(item, &state)
+            }
         }
     }
 
@@ -180,7 +220,11 @@ package final class PendingRemovals: Sendable {
     package func startOver() {
         recent.removeAll()
         change { state in
-            for item in state.items.keys { if case .older = item { drop(item, &state) } }
+            for item in state.items.keys {
+                if case .older = item {
+                    drop(item, &state)
+                }
+            }
         }
     }
 
@@ -206,15 +250,22 @@ package final class PendingRemovals: Sendable {
                     item = isConfirmed ? self.next() : nil
                 }
             }
-            if isStarted == nil { return ended(first.0, first.number, isConfirmed: false) }
+            if isStarted == nil {
+                return ended(first.0, first.number, isConfirmed: false)
+            }
         }
     }
 
     private func next() -> (Item, number: UInt64)? {
-        if isIdle { return nil }
+        if isIdle {
+            return nil
+        }
         return state.withLock { state in
             guard state.running < Self.runningMax else { return nil }
-            if state.next.isEmpty { (state.next, state.queued) = (state.queued.reversed(), []) }
+            if state.next.isEmpty {
+                state.next = state.queued.reversed()
+                state.queued = []
+            }
             while let item = state.next.popLast() {
                 guard let number = state.items[item] else { continue }
                 state.running += 1
@@ -228,8 +279,14 @@ package final class PendingRemovals: Sendable {
         change { state in
             state.running -= 1
             guard let latest = state.items[item] else { return }
-            if case .tags(let cache) = item, state.tags[cache] != nil { return state.queued.append(item) }
-            if isConfirmed, latest == number { drop(item, &state) } else { state.queued.append(item) }
+            if case .tags(let cache) = item, state.tags[cache] != nil {
+                return state.queued.append(item)
+            }
+            if isConfirmed, latest == number {
+                drop(item, &state)
+            } else {
+                state.queued.append(item)
+            }
         }
     }
 
@@ -242,7 +299,9 @@ package final class PendingRemovals: Sendable {
                 state.tags[cache.index]?[tag] = nil
                 state.bytes -= Self.tagCost
             }
-            if state.tags[cache.index]?.isEmpty == true { state.tags[cache.index] = nil }
+            if state.tags[cache.index]?.isEmpty == true {
+                state.tags[cache.index] = nil
+            }
         }
     }
 
@@ -280,11 +339,15 @@ package final class PendingRemovals: Sendable {
                 }
                 guard CallerJournal.isReplayFinal(isObserver: cluster.isObserver, holdsLease: lease.isHeld) else { return false }
                 cluster.counters.add(.journalReplays)
-            case .tags: try await removeTags(of: cache)
-            case .cache: try await cache.removeAll()
+            case .tags:
+                try await removeTags(of: cache)
+            case .cache:
+                try await cache.removeAll()
             }
             return true
-        } catch { return false }
+        } catch {
+            return false
+        }
     }
 
     /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.

@@ -18,7 +18,9 @@ package final class RecentInvalidations: Sendable {
         /// The highest stamp of any discarded entry.
         var discardedThrough = Stamp.zero
 
-        func entry(for hash: UInt64) -> Entry? { current[hash] ?? older[hash] }
+        func entry(for hash: UInt64) -> Entry? {
+            current[hash] ?? older[hash]
+        }
     }
 
     private static let keysPerGeneration = 1024
@@ -89,7 +91,11 @@ package final class RecentInvalidations: Sendable {
         }
     }
 
-    private static func word(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash / 64) & (filterWordCount - 1) }
+    private static func word(of hash: UInt64) -> Int {
+        Int(truncatingIfNeeded: hash / 64) & (filterWordCount - 1)
+    }
 
-    private static func bit(of hash: UInt64) -> UInt64 { 1 << (hash % 64) }
+    private static func bit(of hash: UInt64) -> UInt64 {
+        1 << (hash % 64)
+    }
 }

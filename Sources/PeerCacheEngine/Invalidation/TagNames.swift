@@ -9,9 +9,14 @@ package struct TagNames: Sendable {
     }
 
     /// Returns ``ValueTags/tooMany`` if there are more than ``ValueTags/countMax`` distinct names.
-    package func tags(_ names: [String]) -> ValueTags { names.isEmpty ? .empty : ValueTags(names.map(hash)) }
+    package func tags(_ names: [String]) -> ValueTags {
+        names.isEmpty ? .empty : ValueTags(names.map(hash))
+    }
 
-    package init(cache: String, secret: HashSecret) { (self.cache, self.secret) = (cache, secret) }
+    package init(cache: String, secret: HashSecret) {
+        self.cache = cache
+        self.secret = secret
+    }
 }
 
 extension UntypedCache {
@@ -33,6 +38,7 @@ extension UntypedCache {
         guard !hasWarnedOfTags.exchange(true, ordering: .relaxed) else { return }
         cluster.logger.warning(
             "A loaded value has too many tags and was not stored. Replace some of its tags with a common tag.",
-            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "the limit is \(ValueTags.countMax) tags"])
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "the limit is \(ValueTags.countMax) tags"]
+        )
     }
 }

@@ -30,7 +30,11 @@ final class TagRemovalForwarder: Sendable {
     private let store: ByteStore
     private let caches: CacheRegistry
 
-    init(cluster: Cluster, store: ByteStore, caches: CacheRegistry) { (self.cluster, self.store, self.caches) = (cluster, store, caches) }
+    init(cluster: Cluster, store: ByteStore, caches: CacheRegistry) {
+        self.cluster = cluster
+        self.store = store
+        self.caches = caches
+    }
 
     /// Starts forwarding to a connection. Repeated calls for the same connection have no effect.
     func opened(_ connection: PeerConnection) {
@@ -41,15 +45,21 @@ final class TagRemovalForwarder: Sendable {
             state.links[connection.id] = Link(connection: connection)
             return true
         }
-        if isNew { catchUp(connection) }
+        if isNew {
+            catchUp(connection)
+        }
     }
 
-    func closed(_ connection: PeerConnection) { state.withLock { $0.links[connection.id] = nil } }
+    func closed(_ connection: PeerConnection) {
+        state.withLock { $0.links[connection.id] = nil }
+    }
 
     /// Forwards newly applied removals to the connected peers that the caller did not contact.
     /// - Parameter recipients: The origin tags of the peers that the caller contacted.
     func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
-        let recipients = Set(recipients), log = store.tagLog, latest = records.lazy.map(\.clock).max() ?? 0
+        let recipients = Set(recipients)
+        let log = store.tagLog
+        let latest = records.lazy.map(\.clock).max() ?? 0
         // Do not count a removal as missed if the caller sent it to the absent member. If it counted, a returning peer whose log overflowed
         // during its catch-up would make the other peers drop their values.
         state.withLock { state in
@@ -58,13 +68,17 @@ final class TagRemovalForwarder: Sendable {
                 // All caches share the log, so this removal may have pushed out the records of any cache.
                 for (index, missed) in absence.missedThrough {
                     let discarded = log.discardedClock(in: index)
-                    if discarded > absence.since { absence.discardedThrough[index] = min(discarded, missed) }
+                    if discarded > absence.since {
+                        absence.discardedThrough[index] = min(discarded, missed)
+                    }
                 }
                 state.absences[id] = absence
             }
         }
         for connection in state.withLock({ $0.links.values.map(\.connection) }) where !recipients.contains(connection.peer.originTag) {
-            if !post(records, of: cache, to: connection) { retryLater(connection) }
+            if !post(records, of: cache, to: connection) {
+                retryLater(connection)
+            }
         }
     }
 
@@ -84,10 +98,14 @@ final class TagRemovalForwarder: Sendable {
                 }
             }
             let lagging = state.links.values.filter(\.needsCatchUp).map(\.connection)
-            for connection in lagging { state.links[connection.id]?.needsCatchUp = false }
+            for connection in lagging {
+                state.links[connection.id]?.needsCatchUp = false
+            }
             return lagging
         }
-        for connection in lagging { catchUp(connection) }
+        for connection in lagging {
+            catchUp(connection)
+        }
     }
 
     private func catchUp(_ connection: PeerConnection) {
@@ -101,11 +119,15 @@ final class TagRemovalForwarder: Sendable {
             if let discarded = absence?.discardedThrough[cache.index] {
                 records.append(TagRemovalRecord(tag: .wildcard, clock: discarded))
             }
-            guard post(records, of: cache, to: connection) else { return retryLater(connection) }
+            guard post(records, of: cache, to: connection) else {
+                return retryLater(connection)
+            }
         }
     }
 
-    private func retryLater(_ connection: PeerConnection) { state.withLock { $0.links[connection.id]?.needsCatchUp = true } }
+    private func retryLater(_ connection: PeerConnection) {
+        state.withLock { $0.links[connection.id]?.needsCatchUp = true }
+    }
 
     /// Queues records without waiting for an answer. Returns false if the connection's queue is full.
     private func post(_ records: [TagRemovalRecord], of cache: UntypedCache, to connection: PeerConnection) -> Bool {
@@ -114,5 +136,7 @@ final class TagRemovalForwarder: Sendable {
         }
     }
 
-    private static func clock(_ clock: UInt64, minusMilliseconds milliseconds: UInt64) -> UInt64 { clock - min(clock, milliseconds << 16) }
+    private static func clock(_ clock: UInt64, minusMilliseconds milliseconds: UInt64) -> UInt64 {
+        clock - min(clock, milliseconds << 16)
+    }
 }

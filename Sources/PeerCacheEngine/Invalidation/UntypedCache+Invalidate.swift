@@ -33,7 +33,9 @@ extension UntypedCache {
         guard failure == nil, !tags.isEmpty else { return }
         _ = try? await prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
-        if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil { return }
+        if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil {
+            return
+        }
         queueRemoval(of: tags)
         queueRemovalOfDerivedValues(of: .tags(tags))
     }
@@ -126,10 +128,14 @@ extension UntypedCache {
 
     /// Returns whether `found` was invalidated before the read began.
     package func isInvalidated(_ found: FoundValue, of key: HashedKey, by fence: InvalidationFence) -> Bool {
-        if found.stamp < fence.keyStamp { return true }
+        if found.stamp < fence.keyStamp {
+            return true
+        }
         guard fence.hasPendingTags, found.source != .loaded else { return false }
         // If this peer owns the key, the stored value is current, because pending tag removals were already applied to the local store.
-        if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) { return false }
+        if found.source == .own, votes == nil, cluster.routing.isOwned(key.hash) {
+            return false
+        }
         // Also check the tag log. If the removal was acknowledged during the read, it is no longer in the pending queue.
         return pendingRemovals.covers(found.tags, in: index)
             || store.tagLog.isRemoved(found.tags, in: index, clock: found.stamp.clock)
@@ -142,7 +148,9 @@ extension UntypedCache {
             let fence = max(keyFence, tagFence)
             return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: fence), latestKnownStamp: fence, load: load)
         }
-        guard dependencyNode.hasInputs || activeRecorder != nil else { return missCheckingTags(makeMiss) }
+        guard dependencyNode.hasInputs || activeRecorder != nil else {
+            return missCheckingTags(makeMiss)
+        }
         // This peer may be cut off from other peers' invalidations. For a derived value or its input, the reader therefore waits for an
         // older load to end, and then shares a new load with the other readers that have waited.
         let arrival = cluster.makeStamp(above: .zero)
@@ -154,17 +162,24 @@ extension UntypedCache {
     /// Whether a pending invalidation forbids keeping a value in the near cache.
     package func hasPendingInvalidation(of key: HashedKey, tags: ValueTags) -> Bool {
         let pending = pendingRemovals
-        if pending.isIdle { return false }
+        if pending.isIdle {
+            return false
+        }
         return pending.covers(key, of: self) || pending.covers(tags, in: index)
     }
 
     /// Returns the indices of the keys that must be read individually, because this process may have invalidated them. Checking for that
     /// requires a value's stamp and tags, and batch responses contain neither.
     func indicesNeedingFence(in keys: KeyList) -> [Int] {
-        let pending = pendingRemovals, placement = cluster.routing.digest
-        if pending.hasTags(in: index) { return Array(0..<keys.count) }
+        let pending = pendingRemovals
+        let placement = cluster.routing.digest
+        if pending.hasTags(in: index) {
+            return Array(0..<keys.count)
+        }
         return (0..<keys.count).filter { index in
-            if !pending.isIdle, pending.covers(keys.key(index), of: self) { return true }
+            if !pending.isIdle, pending.covers(keys.key(index), of: self) {
+                return true
+            }
             // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
             guard let recent = pending.recent.entry(for: keys.hashes[index]), recent.placement != placement else { return false }
             return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds

@@ -3,17 +3,23 @@ extension UntypedCache {
     /// Removes the values that have one of the tags on all members, and then notifies the other regions.
     /// - Parameter deadline: In monotonic nanoseconds.
     package func removeAll(tagged tags: [HashedTag], until deadline: Int64) async throws {
-        if tags.isEmpty { return }
+        if tags.isEmpty {
+            return
+        }
         try await changing(.tags(tags), until: deadline) {
             let stamp = try await removeTags(tags, in: cluster, until: deadline)
-            for observer in observers { observer.removed(tags: tags, from: self, upTo: stamp, isRelayed: false) }
+            for observer in observers {
+                observer.removed(tags: tags, from: self, upTo: stamp, isRelayed: false)
+            }
         }
     }
 
     /// Applies removals to this peer's store, near cache and running loads.
     func removeLocally(_ records: [TagRemovalRecord]) {
         store.removeTags(records, in: index)
-        if renewsNearEntries { coherence.bulkInvalidations.withLock { $0.recordRemovals(records, in: nameBytes) } }
+        if renewsNearEntries {
+            coherence.bulkInvalidations.withLock { $0.recordRemovals(records, in: nameBytes) }
+        }
     }
 
     /// Returns a load request that can share a running load, even if tags were removed after that load began.
@@ -23,7 +29,8 @@ extension UntypedCache {
     /// - Parameter makeMiss: Creates the request. It receives a stamp, and only loads that began after that stamp may be shared.
     func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
         var miss = makeMiss(.zero)
-        let log = store.tagLog, latestRemoval = log.latestClock(in: index)
+        let log = store.tagLog
+        let latestRemoval = log.latestClock(in: index)
         guard latestRemoval > 0 else { return miss }
         miss.retryIfStale = { [index, dependencyNode] stamp, tags in
             // An absence has no tags. If it was derived from other caches, any removal may have affected it.
@@ -41,7 +48,9 @@ extension UntypedCache {
     package func removeTags(_ tags: [HashedTag], in target: Cluster, until deadline: Int64) async throws -> Stamp {
         let isFromRegion = target !== cluster
         let removal = ClusterRemoval(cluster: target, cache: self, deadline: deadline) { attempt in
-            if isFromRegion { return }
+            if isFromRegion {
+                return
+            }
             let records = attempt.records(for: tags[...])
             self.removeLocally(records)
             self.tagForwarder.forward(records, of: self, except: attempt.recipients(caller: target.me))
@@ -62,5 +71,7 @@ extension ClusterRemoval.Attempt {
         tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
     }
 
-    fileprivate func recipients(caller: PeerID) -> [UInt32] { [caller.originTag] + members.map(\.id.originTag) }
+    fileprivate func recipients(caller: PeerID) -> [UInt32] {
+        [caller.originTag] + members.map(\.id.originTag)
+    }
 }

@@ -9,10 +9,15 @@ package struct ErasedLoader: Sendable {
         package var tags = ValueTags.empty
 
         package init(
-            value: (bytes: ByteBuffer, object: (any AnyObject & Sendable)?)? = nil, ttl: Duration? = nil, isStored: Bool = true,
+            value: (bytes: ByteBuffer, object: (any AnyObject & Sendable)?)? = nil,
+            ttl: Duration? = nil,
+            isStored: Bool = true,
             tags: ValueTags = .empty
         ) {
-            (self.value, self.ttl, self.isStored, self.tags) = (value, ttl, isStored, tags)
+            self.value = value
+            self.ttl = ttl
+            self.isStored = isStored
+            self.tags = tags
         }
     }
 
@@ -32,7 +37,9 @@ package struct ErasedLoader: Sendable {
     package let load: @Sendable (_ key: [UInt8], _ old: FoundValue?) async throws -> Result?
 
     package init(receivesOldValue: Bool, returnsLoaded: Bool, load: @escaping @Sendable ([UInt8], FoundValue?) async throws -> Result?) {
-        (self.receivesOldValue, self.returnsLoaded, self.load) = (receivesOldValue, returnsLoaded, load)
+        self.receivesOldValue = receivesOldValue
+        self.returnsLoaded = returnsLoaded
+        self.load = load
     }
 }
 

@@ -7,6 +7,7 @@ package struct LoadLease: Sendable {
         /// No lease was granted, for example because the key's owner is unresponsive. The result is neither shared nor stored.
         case ungranted
     }
+
     /// The outcome that the caller reports when it returns the lease.
     package enum Outcome: Sendable {
         case loaded(ErasedLoader.Result)
@@ -16,6 +17,7 @@ package struct LoadLease: Sendable {
         /// The caller was cancelled, or its connection broke.
         case abandoned
     }
+
     var grantor: Grantor
     /// The number by which the owner identifies the lease.
     package var number: UInt64 = 0
@@ -24,7 +26,10 @@ package struct LoadLease: Sendable {
     package var miss: WireMiss?
 
     package init(grantor: Grantor, number: UInt64 = 0, old: FoundValue? = nil, miss: WireMiss? = nil) {
-        (self.grantor, self.number, self.old, self.miss) = (grantor, number, old, miss)
+        self.grantor = grantor
+        self.number = number
+        self.old = old
+        self.miss = miss
     }
 }
 
@@ -34,11 +39,17 @@ extension UntypedCache {
     /// - Parameter callerCanLoad: Whether the caller loads the key itself, in which case it gets a lease.
     package func loadLocally(_ key: HashedKey, callerCanLoad: Bool = false) async throws -> ReadOutcome {
         // A local load is not ordered with the key's writes, so nothing that is derived from its result may be stored.
-        if callerCanLoad || loader != nil { activeRecorder?.distrust() }
-        if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
+        if callerCanLoad || loader != nil {
+            activeRecorder?.distrust()
+        }
+        if callerCanLoad {
+            return .lease(LoadLease(grantor: .ungranted))
+        }
         guard let loader else {
             // A stopped peer must not report a miss, because other peers may have the key and were not asked.
-            if cluster.tasks.isStopped { throw EngineError(.shuttingDown, "The peer has stopped.") }
+            if cluster.tasks.isStopped {
+                throw EngineError(.shuttingDown, "The peer has stopped.")
+            }
             return .found(nil)
         }
         return .found(try await load(key, by: loader, LoadKey(cache: index.value, bytes: key.bytes), replacing: nil))
@@ -67,7 +78,10 @@ extension UntypedCache {
     }
 
     private func load(
-        _ key: HashedKey, by loader: ErasedLoader, _ loadKey: LoadKey, replacing old: FoundValue?,
+        _ key: HashedKey,
+        by loader: ErasedLoader,
+        _ loadKey: LoadKey,
+        replacing old: FoundValue?,
         _ onResult: @escaping @Sendable (ErasedLoader.Result) -> Void = { _ in }
     ) async throws -> FoundValue? {
         counters.add(.fallbackLoads)
@@ -84,8 +98,12 @@ extension UntypedCache {
     ///   - callerDepth: The ``LoadContext/depth`` of the read that caused the load.
     ///   - onResult: Receives the loader's result.
     func loadUnstored(
-        _ key: HashedKey, by loader: ErasedLoader, stamp: Stamp, callerDepth: Int = LoadContext.currentDepth,
-        replacing old: FoundValue? = nil, _ onResult: (ErasedLoader.Result) -> Void = { _ in }
+        _ key: HashedKey,
+        by loader: ErasedLoader,
+        stamp: Stamp,
+        callerDepth: Int = LoadContext.currentDepth,
+        replacing old: FoundValue? = nil,
+        _ onResult: (ErasedLoader.Result) -> Void = { _ in }
     ) async -> LoadResult {
         await storeLoadResult(key, stamp, checksResult: mayServeStale, since: ClusterClock.monotonicNanoseconds, fill: { _ in false }) {
             let context = LoadContext(depth: callerDepth + 1, cache: self)
@@ -99,18 +117,26 @@ extension UntypedCache {
 
     /// Chooses the TTL of a value that a caller has loaded. Otherwise, the caller and the key's owner would apply different jitter.
     package func resolveTTL(of result: inout ErasedLoader.Result, _ key: HashedKey) {
-        if result.value != nil { result.ttl = ttl(result.ttl, key.hash) }
+        if result.value != nil {
+            result.ttl = ttl(result.ttl, key.hash)
+        }
     }
 
     /// Converts a load's result into the outcome of a local read, or throws the load's error. Returns `nil` if another load is needed.
     package func result(of load: LoadResult) throws -> ReadOutcome? {
         switch load {
-        case .value(let loaded): .found(FoundValue(loaded))
-        case .absent(let ttl): absentOutcome(ttlMilliseconds: ttl)
-        case .lease(let lease): .lease(lease)
-        case .tooLarge, .notServing: nil
-        case .refused: throw EngineError(.overloaded, "Cache \"\(name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
-        case .failed(let error): throw error
+        case .value(let loaded):
+            .found(FoundValue(loaded))
+        case .absent(let ttl):
+            absentOutcome(ttlMilliseconds: ttl)
+        case .lease(let lease):
+            .lease(lease)
+        case .tooLarge, .notServing:
+            nil
+        case .refused:
+            throw EngineError(.overloaded, "Cache \"\(name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
+        case .failed(let error):
+            throw error
         }
     }
 
@@ -126,7 +152,8 @@ extension UntypedCache {
     private func report(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
         let known = lease.old?.stamp ?? .zero
         switch lease.grantor {
-        case .ungranted: return end.isFailure && !pendingRemovals.covers(key, of: self) ? await consistency.expired(key) : nil
+        case .ungranted:
+            return end.isFailure && !pendingRemovals.covers(key, of: self) ? await consistency.expired(key) : nil
         case .local:
             if end.isAbandoned {
                 loads.abandon(lease.number)
@@ -136,26 +163,38 @@ extension UntypedCache {
                 let isDelivered = loads.deliver(end, by: lease.number) {
                     continuation.resume(returning: $0.hasFailed ? self.staleValue(key, known: known) : nil)
                 }
-                if !isDelivered { continuation.resume(returning: end.isFailure ? staleValue(key, known: known) : nil) }
+                if !isDelivered {
+                    continuation.resume(returning: end.isFailure ? staleValue(key, known: known) : nil)
+                }
             }
         case .remote(let owner):
             let end = end.limited(to: cluster.valueBytesMax)
-            func post(_ end: LoadLease.Outcome) -> Bool { cluster.post(message(end, of: lease, key), to: owner) }
+            func post(_ end: LoadLease.Outcome) -> Bool {
+                cluster.post(message(end, of: lease, key), to: owner)
+            }
             // A cancelled task cannot wait for a response, so send the lease's outcome as a one-way message.
             if Task.isCancelled {
-                if !post(end) { _ = post(.abandoned) }
+                if !post(end) {
+                    _ = post(.abandoned)
+                }
                 return nil
             }
             // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
             // because the owner ignores a second outcome for the same lease.
             switch await cluster.call(owner, message(end, of: lease, key), timeout: cluster.defaultTimeout) {
-            case .value(let stale, _, _) where end.isFailure: return stale
-            case .rejected(.valueTooLarge): _ = post(.tooLarge)
-            case .rejected(.overloaded): _ = post(.abandoned)
+            case .value(let stale, _, _) where end.isFailure:
+                return stale
+            case .rejected(.valueTooLarge):
+                _ = post(.tooLarge)
+            case .rejected(.overloaded):
+                _ = post(.abandoned)
             case .unanswered:
                 _ = post(.abandoned)
-                if end.isFailure { return await consistency.expired(key) }
-            default: break
+                if end.isFailure {
+                    return await consistency.expired(key)
+                }
+            default:
+                break
             }
             return nil
         }
@@ -164,7 +203,9 @@ extension UntypedCache {
     /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
     func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
         guard case .value(let found) = keyHolder.cachedFallback(key, known: known) else { return nil }
-        if found.ttlMilliseconds == 0 { counters.add(.expiredHits) }
+        if found.ttlMilliseconds == 0 {
+            counters.add(.expiredHits)
+        }
         return found
     }
 }
@@ -186,8 +227,10 @@ extension UntypedCache {
         case .failed(let error):
             outcome = .failed
             content = .value(ByteBuffer(string: String("\(error)".prefix(WireLimits.messageBytesMax / 4))), ttl: nil, isFill: false)
-        case .tooLarge: outcome = .tooLarge
-        case .abandoned: outcome = .abandoned
+        case .tooLarge:
+            outcome = .tooLarge
+        case .abandoned:
+            outcome = .abandoned
         }
         return message(.endLease(lease.number, replacing: lease.old?.stamp ?? .zero, outcome), key: key.bytes, content: content)
     }
@@ -199,8 +242,21 @@ struct RemoteLoaderError: Error, CustomStringConvertible {
 }
 
 extension LoadLease.Outcome {
-    var isAbandoned: Bool { if case .abandoned = self { true } else { false } }
-    var isFailure: Bool { if case .failed = self { true } else { false } }
+    var isAbandoned: Bool {
+        if case .abandoned = self {
+            true
+        } else {
+            false
+        }
+    }
+
+    var isFailure: Bool {
+        if case .failed = self {
+            true
+        } else {
+            false
+        }
+    }
 
     /// Converts the lease holder's error to an outcome. Cancellation and overload count as `abandoned`, so another caller loads the key.
     package init(_ error: any Error) {
@@ -210,13 +266,18 @@ extension LoadLease.Outcome {
 
     init(_ outcome: Request.LeaseOutcome, _ message: IncomingMessage) {
         switch (outcome, Content(message.content)) {
-        case (.abandoned, _): self = .abandoned
-        case (.tooLarge, _): self = .tooLarge
-        case (.failed, _): self = .failed(RemoteLoaderError(description: String(decoding: message.body, as: UTF8.self)))
+        case (.abandoned, _):
+            self = .abandoned
+        case (.tooLarge, _):
+            self = .tooLarge
+        case (.failed, _):
+            self = .failed(RemoteLoaderError(description: String(decoding: message.body, as: UTF8.self)))
         case (_, .value(let bytes, let ttl, _, let tags)):
             self = .loaded(.init(value: (bytes, nil), ttl: ttl, isStored: outcome == .loaded, tags: tags))
-        case (_, .absence(let ttl)): self = .loaded(.init(ttl: ttl, isStored: outcome == .loaded))
-        case (_, .tombstone): self = .loaded(.init(isStored: outcome == .loaded))
+        case (_, .absence(let ttl)):
+            self = .loaded(.init(ttl: ttl, isStored: outcome == .loaded))
+        case (_, .tombstone):
+            self = .loaded(.init(isStored: outcome == .loaded))
         }
     }
 
@@ -228,17 +289,28 @@ extension LoadLease.Outcome {
 
 extension CacheRequest {
     func endLease(_ number: UInt64, replacing known: Stamp, _ outcome: Request.LeaseOutcome) {
-        let (cache, key, reply, end) = (cache, key, reply, LoadLease.Outcome(outcome, message))
-        guard let loads = callers.removeLease(number, of: cache, reply.connection) else { return reply.reject(.forgotten) }
+        let cache = cache
+        let key = key
+        let reply = reply
+        let end = LoadLease.Outcome(outcome, message)
+        guard let loads = callers.removeLease(number, of: cache, reply.connection) else {
+            return reply.reject(.forgotten)
+        }
         if end.isAbandoned {
             loads.abandon(number)
             return reply.send(.ok)
         }
         let isDelivered = loads.deliver(end, by: number) { result in
-            guard result.hasFailed else { return reply.send(.ok) }
-            guard let found = cache.staleValue(key, known: known) else { return reply.send(.loadFailed()) }
+            guard result.hasFailed else {
+                return reply.send(.ok)
+            }
+            guard let found = cache.staleValue(key, known: known) else {
+                return reply.send(.loadFailed())
+            }
             reply.send(.value(found))
         }
-        if !isDelivered { reply.reject(.forgotten) }
+        if !isDelivered {
+            reply.reject(.forgotten)
+        }
     }
 }

@@ -20,8 +20,11 @@ package final class LoadContext: Sendable {
     private static let runningCount = Atomic(0)
 
     package init(
-        depth: Int = LoadContext.currentDepth + 1, batcher: ObjectIdentifier? = nil, privateLoads: PrivateLoads? = nil,
-        inputs: InputRecorder? = nil, cache: UntypedCache? = nil
+        depth: Int = LoadContext.currentDepth + 1,
+        batcher: ObjectIdentifier? = nil,
+        privateLoads: PrivateLoads? = nil,
+        inputs: InputRecorder? = nil,
+        cache: UntypedCache? = nil
     ) {
         self.depth = depth
         self.batcher = batcher
@@ -51,7 +54,8 @@ package final class LoadContext: Sendable {
 
     /// Runs a part of the loader in this context. The current task need not have inherited the context.
     package func enter<Result>(
-        isolation: isolated (any Actor)? = #isolation, _ loader: () async throws -> Result
+        isolation: isolated (any Actor)? = #isolation,
+        _ loader: () async throws -> Result
     ) async rethrows -> Result {
         try await Self.$inherited.withValue(self) {
             _ = isolation  // A closure is only isolated to the actor if it captures the parameter.

@@ -19,7 +19,9 @@ extension UntypedCache {
 
     /// Removes the stored value. Call this if a newer value was loaded but cannot be stored, so that reads stop returning the old value.
     package func replace(_ key: HashedKey, by removal: Content, _ fill: (Content) async -> Bool) async {
-        if key.withView(storedInfo)?.isTombstone == false { _ = await fill(removal) }
+        if key.withView(storedInfo)?.isTombstone == false {
+            _ = await fill(removal)
+        }
     }
 
     /// Counts an oversized value and warns once. Local waiters still receive such a value, but remote callers must load it themselves.
@@ -30,14 +32,17 @@ extension UntypedCache {
             "Loaded value is too large to store; every read will load it again",
             metadata: [
                 LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(byteCount) bytes encoded; \(cluster.valueLimitDescription)",
-            ])
+            ]
+        )
     }
 
     /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
     /// - Parameter ttl: How long to cache the absence, or `nil` to use the cache's `absentFor`.
     func absence(of key: HashedKey, ttl: Duration?) -> Content? {
         let ttl = ttl ?? options.absentFor
-        if ttl > .zero { return .absence(ttl: ttl) }
+        if ttl > .zero {
+            return .absence(ttl: ttl)
+        }
         // Write a tombstone only if a value is stored. Tombstones for all unknown keys would evict the tombstones of real removals.
         return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
     }
@@ -56,14 +61,18 @@ extension UntypedCache {
             var value = LoadedValue(found)
             value.isStored = found.ttlMilliseconds != 0
             return .value(value)
-        case .absence(let ttl): return .absent(ttlMilliseconds: ttl)
-        case nil: return nil
+        case .absence(let ttl):
+            return .absent(ttlMilliseconds: ttl)
+        case nil:
+            return nil
         }
     }
 
     /// Returns the cached absence or the value in the local store, even if the value has expired.
     package func cachedFallback(_ key: HashedKey) -> CachedFallback? {
-        if let ttl = cachedAbsenceTTL(key) { return .absence(ttlMilliseconds: ttl) }
+        if let ttl = cachedAbsenceTTL(key) {
+            return .absence(ttlMilliseconds: ttl)
+        }
         return storedValue(key, orExpired: true).map { .value($0) }
     }
 
@@ -75,13 +84,18 @@ extension UntypedCache {
 
     // MARK: Refreshing
 
-    package func isRefreshDue(_ hash: UInt64, _ info: EntryInfo) -> Bool { isRefreshDue(hash, info.stamp) { millisecondsLeft(info) } }
+    package func isRefreshDue(_ hash: UInt64, _ info: EntryInfo) -> Bool {
+        isRefreshDue(hash, info.stamp) { millisecondsLeft(info) }
+    }
 
-    package func isDue(_ hash: UInt64, _ found: FoundValue) -> Bool { isRefreshDue(hash, found.stamp) { found.ttlMilliseconds } }
+    package func isDue(_ hash: UInt64, _ found: FoundValue) -> Bool {
+        isRefreshDue(hash, found.stamp) { found.ttlMilliseconds }
+    }
 
     private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
         guard let refreshPoint else { return false }
-        let remaining = left(), now = cluster.milliseconds
+        let remaining = left()
+        let now = cluster.milliseconds
         return !isProvisional(stamp, left: remaining)
             && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
@@ -98,10 +112,19 @@ extension UntypedCache {
     package func adoptStoredTTL(_ loaded: inout LoadedValue, of key: HashedKey) {
         guard hasLaggingSource, loaded.isStored else { return }
         let info = key.withView(storedInfo)
-        loaded.ttlMilliseconds = if let info, info.stamp == loaded.stamp { millisecondsLeft(info) } else { 0 }
+        loaded.ttlMilliseconds =
+            if let info, info.stamp == loaded.stamp {
+                millisecondsLeft(info)
+            } else {
+                0
+            }
     }
 
-    func refreshIfDue(_ key: HashedKey, _ found: FoundValue) { if isDue(key.hash, found) { refresh(key, above: found.stamp) } }
+    func refreshIfDue(_ key: HashedKey, _ found: FoundValue) {
+        if isDue(key.hash, found) {
+            refresh(key, above: found.stamp)
+        }
+    }
 
     /// Starts a background reload of a key that this peer owns. The key is not reloaded if its stored entry is newer than `stamp`.
     package func refresh(_ key: HashedKey, above stamp: Stamp) {
@@ -139,7 +162,9 @@ extension KeyOwner {
     /// outdated, because the database may not yet have the write that caused the removal, especially if another region made that write.
     func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
         var removed = cache.store.clearWatermark(cache.index)
-        if let info = key.withView(cache.storedInfo), info.isTombstone, !info.isAbsence { removed = max(removed, info.stamp) }
+        if let info = key.withView(cache.storedInfo), info.isTombstone, !info.isAbsence {
+            removed = max(removed, info.stamp)
+        }
         guard removed > .zero else { return content }
         let end = removed.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
         guard end > lease.milliseconds else { return content }
@@ -147,8 +172,10 @@ extension KeyOwner {
         return switch content {
         case .value(let bytes, let ttl, let isFill, let tags):
             .value(bytes, ttl: min(ttl ?? remaining, remaining), isFill: isFill, tags: tags)
-        case .absence(let ttl): .absence(ttl: min(ttl, remaining))
-        case .tombstone: content
+        case .absence(let ttl):
+            .absence(ttl: min(ttl, remaining))
+        case .tombstone:
+            content
         }
     }
 }

@@ -26,7 +26,9 @@ struct NestedBatchRead: Sendable {
         guard let context = LoadContext.current, let loader = cache.loader, let batcher = loader.batcher,
             context.depth < Self.depthMax || context.depth < Self.depthMax + batcher.largestRunningBatch
         else { return nil }
-        (self.cache, self.loader, self.batcher) = (cache, loader, batcher)
+        self.cache = cache
+        self.loader = loader
+        self.batcher = batcher
         isRecursive = context.batcher == ObjectIdentifier(batcher)
         privateLoads = isRecursive ? context.privateLoads : nil
     }
@@ -35,7 +37,9 @@ struct NestedBatchRead: Sendable {
     ///   - callerCanLoad: Whether the read is a `getOrLoad`. If so, its closure runs instead of a private load.
     ///   - undecodable: The stamp of a value that counts as a miss.
     func read(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp?) async throws -> ReadOutcome {
-        if let outcome = privateLoads?.outcome(of: key.bytes) { return outcome }
+        if let outcome = privateLoads?.outcome(of: key.bytes) {
+            return outcome
+        }
         if isRecursive, batcher.isLoading(key.bytes) {
             return try await readPrivately(key, callerCanLoad: callerCanLoad, replacing: undecodable)
         }
@@ -44,27 +48,39 @@ struct NestedBatchRead: Sendable {
         } against: {
             try await readPrivately(key, callerCanLoad: callerCanLoad, replacing: undecodable)
         } discard: {
-            if case .lease(let lease) = $0 { _ = await cache.end(lease, of: key, .abandoned) }
+            if case .lease(let lease) = $0 {
+                _ = await cache.end(lease, of: key, .abandoned)
+            }
         }
     }
 
     /// Reads many keys. For keys that other peers own, a private load races the ordinary read. For locally owned keys, private loads are
     /// left to ``read(_:callerCanLoad:replacing:)``. Starting them here as well would double the loader calls at each nesting level.
     func readMany(_ keys: KeyList) async throws -> [BatchResult] {
-        let routing = cache.cluster.routing, indices = 0..<keys.count
-        let own = indices.filter { routing.isOwned(keys.hashes[$0]) }, remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
-        if remote.isEmpty || cache.quorumSizes != nil { return try await cache.consistency.readMany(keys) }
+        let routing = cache.cluster.routing
+        let indices = 0..<keys.count
+        let own = indices.filter { routing.isOwned(keys.hashes[$0]) }
+        let remote = indices.filter { !routing.isOwned(keys.hashes[$0]) }
+        if remote.isEmpty || cache.quorumSizes != nil {
+            return try await cache.consistency.readMany(keys)
+        }
         let remoteKeys = select(remote, of: keys)
         async let remoteResults = readRemote(remoteKeys)
         var results = [BatchResult](repeating: .unresolved, count: keys.count)
-        for (index, result) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) { results[index] = result }
-        for (index, result) in zip(remote, try await remoteResults) { results[index] = result }
+        for (index, result) in zip(own, try await cache.consistency.readMany(select(own, of: keys))) {
+            results[index] = result
+        }
+        for (index, result) in zip(remote, try await remoteResults) {
+            results[index] = result
+        }
         return results
     }
 
     private func select(_ indices: [Int], of keys: KeyList) -> KeyList {
         var selected = KeyList(count: indices.count, cache.secret)
-        for index in indices { keys.bytes[keys[index]].withUnsafeBytes { _ = selected.insert($0) } }
+        for index in indices {
+            keys.bytes[keys[index]].withUnsafeBytes { _ = selected.insert($0) }
+        }
         return selected
     }
 
@@ -77,25 +93,34 @@ struct NestedBatchRead: Sendable {
                 try await cache.prepare(keys.key(index).bytes)
                 return try await readPrivately(keys.key(index), callerCanLoad: false)
             }
-            for case (let index, .found(let found?)) in outcomes { results[index] = .cacheable(BatchValue(found, keys.key(index), nil)) }
+            for case (let index, .found(let found?)) in outcomes {
+                results[index] = .cacheable(BatchValue(found, keys.key(index), nil))
+            }
             return results
         }
     }
 
     private func delay(for hashes: [UInt64]) -> Duration {
-        let routing = cache.cluster.routing, longest = cache.options.loadTimeout / 2
+        let routing = cache.cluster.routing
+        let longest = cache.options.loadTimeout / 2
         return isRecursive && !hashes.allSatisfy(routing.isOwned) ? min(Self.remoteDelay, longest) : longest
     }
 
     /// Returns the cached value or calls the loader. Never waits for a load that was started by another read.
     private func readPrivately(_ key: HashedKey, callerCanLoad: Bool, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
-        if let found = try? await cache.readCachedUncounted(key), found.stamp != undecodable { return .found(found) }
+        if let found = try? await cache.readCachedUncounted(key), found.stamp != undecodable {
+            return .found(found)
+        }
         try Task.checkCancellation()
-        if callerCanLoad { return .lease(LoadLease(grantor: .ungranted)) }
+        if callerCanLoad {
+            return .lease(LoadLease(grantor: .ungranted))
+        }
         let result = await PrivateLoads.$joining.withValue(privateLoads) {
             await cache.loadUnstored(key, by: loader, stamp: cache.cluster.makeStamp(above: .zero))
         }
-        guard let outcome = try cache.result(of: result) else { return .found(nil) }
+        guard let outcome = try cache.result(of: result) else {
+            return .found(nil)
+        }
         privateLoads?.remember(outcome, of: key.bytes)
         return outcome
     }
@@ -103,14 +128,18 @@ struct NestedBatchRead: Sendable {
     /// Runs `shared`. If it has not finished after `delay`, also runs `fallback`. Returns the first result and cancels the slower task.
     /// - Parameter discard: Receives the result of the slower task if it completed anyway.
     private func race<Result: Sendable>(
-        after delay: Duration, _ shared: @escaping @Sendable () async throws -> Result,
-        against fallback: @escaping @Sendable () async throws -> Result, discard: (Result) async -> Void = { _ in }
+        after delay: Duration,
+        _ shared: @escaping @Sendable () async throws -> Result,
+        against fallback: @escaping @Sendable () async throws -> Result,
+        discard: (Result) async -> Void = { _ in }
     ) async throws -> Result {
         try await withThrowingTaskGroup(of: Result.self) { group in
             group.addTask { try await shared() }
             group.addTask {
                 try await ClusterClock.sleep(for: delay)
-                do { return try await fallback() } catch let error as any CodedError where error.kind == .overloaded {
+                do {
+                    return try await fallback()
+                } catch let error as any CodedError where error.kind == .overloaded {
                     // Wait before throwing, because `shared` can still succeed. This task is cancelled when `shared` finishes.
                     try await ClusterClock.sleep(for: cache.options.loadTimeout)
                     throw error
@@ -118,7 +147,9 @@ struct NestedBatchRead: Sendable {
             }
             let first = await group.nextResult() ?? .failure(CancellationError())
             group.cancelAll()
-            if case .success(let late)? = await group.nextResult() { await discard(late) }
+            if case .success(let late)? = await group.nextResult() {
+                await discard(late)
+            }
             return try first.get()
         }
     }

@@ -9,10 +9,16 @@ package final class PrivateLoads: Sendable {
     private static let countMax = 4_096
     private let outcomes = Lock<[[UInt8]: ReadOutcome]>([:])
 
-    package func outcome(of key: [UInt8]) -> ReadOutcome? { outcomes.withLock { $0[key] } }
+    package func outcome(of key: [UInt8]) -> ReadOutcome? {
+        outcomes.withLock { $0[key] }
+    }
 
     func remember(_ outcome: ReadOutcome, of key: [UInt8]) {
-        outcomes.withLock { if $0.count < Self.countMax { $0[key] = outcome } }
+        outcomes.withLock {
+            if $0.count < Self.countMax {
+                $0[key] = outcome
+            }
+        }
     }
 
     package init() {}

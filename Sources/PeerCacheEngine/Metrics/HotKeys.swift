@@ -6,6 +6,7 @@ package final class HotKeys: Sendable {
         package let cache: CacheIndex
         package let bytes: [UInt8]
     }
+
     private struct State {
         /// The estimated reads of each key. When the table is full, a new key replaces the least-read key and inherits its count. `error`
         /// is the inherited part.
@@ -14,7 +15,10 @@ package final class HotKeys: Sendable {
         /// Counts the calls of `add` while `total` is above ``thinningThreshold``. The count decides which samples are kept.
         var samples = 0
     }
-    private enum Sampled: Int, CaseIterable, Sendable { case reads }
+
+    private enum Sampled: Int, CaseIterable, Sendable {
+        case reads
+    }
 
     private static let keysMax = 128
     /// One in this many reads is sampled.
@@ -32,7 +36,9 @@ package final class HotKeys: Sendable {
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
         // Multiply by the golden ratio to scramble the count. If reads repeat in a cycle, every 64th read could always be the same key.
         let scrambled = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
-        if scrambled < .max / Self.sampling { add(Key(cache: cache, bytes: key), weight: Double(Self.sampling)) }
+        if scrambled < .max / Self.sampling {
+            add(Key(cache: cache, bytes: key), weight: Double(Self.sampling))
+        }
     }
 
     /// Samples the keys of a batch, like ``read(_:_:)``. Unresolved keys are skipped, because they are counted when read individually.
@@ -41,7 +47,9 @@ package final class HotKeys: Sendable {
         let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
         let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {
-            if case .unresolved = results[index] { continue }
+            if case .unresolved = results[index] {
+                continue
+            }
             add(Key(cache: cache, bytes: Array(keys.bytes[keys[index]])), weight: Double(Self.sampling))
         }
     }

@@ -9,7 +9,9 @@ package final class MetricLabels: Sendable {
         text = pairs.map { "\($0)=\"\(Self.escaped($1))\"" }.joined(separator: ",")
     }
 
-    package func adding(_ name: String, _ value: String) -> MetricLabels { MetricLabels(pairs + [(name, value)]) }
+    package func adding(_ name: String, _ value: String) -> MetricLabels {
+        MetricLabels(pairs + [(name, value)])
+    }
 
     /// Escapes backslashes, double quotes and line feeds, as the Prometheus text format requires.
     package static func escaped(_ value: String) -> String {
@@ -17,10 +19,14 @@ package final class MetricLabels: Sendable {
         var text = ""
         for scalar in value.unicodeScalars {
             switch scalar {
-            case "\\": text += "\\\\"
-            case "\"": text += "\\\""
-            case "\n": text += "\\n"
-            default: text.unicodeScalars.append(scalar)
+            case "\\":
+                text += "\\\\"
+            case "\"":
+                text += "\\\""
+            case "\n":
+                text += "\\n"
+            default:
+                text.unicodeScalars.append(scalar)
             }
         }
         return text

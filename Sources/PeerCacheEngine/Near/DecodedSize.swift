@@ -27,7 +27,9 @@ package final class DecodedSize: Sendable {
     }
 
     /// Allows the next sample. Called every 100 ms.
-    func tick() { isSampleDue.store(true, ordering: .relaxed) }
+    func tick() {
+        isSampleDue.store(true, ordering: .relaxed)
+    }
 
     /// The size of a heap object's header, including the allocator's overhead.
     private static let headerBytes = 40.0
@@ -38,10 +40,18 @@ package final class DecodedSize: Sendable {
         guard budget > 0 else { return 0 }
         budget -= 1
         // Strings of up to 15 bytes are stored inline.
-        if let string = value as? String { return string.utf8.count > 15 ? headerBytes + Double(string.utf8.count) : 0 }
-        if let buffer = value as? ByteBuffer { return 2 * headerBytes + Double(buffer.storageCapacity) }
-        if type(of: value) is AnyClass { return headerBytes }
-        if let collection = value as? any RangeReplaceableCollection { return heapBytes(ofElements: collection, budget: &budget) }
+        if let string = value as? String {
+            return string.utf8.count > 15 ? headerBytes + Double(string.utf8.count) : 0
+        }
+        if let buffer = value as? ByteBuffer {
+            return 2 * headerBytes + Double(buffer.storageCapacity)
+        }
+        if type(of: value) is AnyClass {
+            return headerBytes
+        }
+        if let collection = value as? any RangeReplaceableCollection {
+            return heapBytes(ofElements: collection, budget: &budget)
+        }
         let mirror = Mirror(reflecting: value)
         if mirror.displayStyle == .dictionary || mirror.displayStyle == .set, let collection = value as? any Collection {
             // A hash table is about half full.
@@ -53,7 +63,9 @@ package final class DecodedSize: Sendable {
     /// Extrapolates from the first few elements.
     private static func heapBytes<Elements: Collection>(ofElements elements: Elements, occupancy: Double = 1, budget: inout Int) -> Double {
         let sample = elements.prefix(4).map { heapBytes(of: $0, budget: &budget) }
-        if sample.isEmpty { return 0 }
+        if sample.isEmpty {
+            return 0
+        }
         let bytesPerElement = Double(MemoryLayout<Elements.Element>.stride) / occupancy + sample.reduce(0, +) / Double(sample.count)
         return headerBytes + Double(elements.count) * bytesPerElement
     }

@@ -29,11 +29,15 @@ package final class NearCoherence: Sendable {
         let hasMissedInvalidation = Atomic(false)
 
         init(_ peer: PeerID, bit: UInt64, number: UInt64, firstPosition: UInt64) {
-            (self.peer, self.bit, self.firstPosition) = (peer, bit, firstPosition)
+            self.peer = peer
+            self.bit = bit
+            self.firstPosition = firstPosition
             self.number = Atomic(number)
         }
 
-        func next() -> UInt64 { number.wrappingAdd(1, ordering: .relaxed).newValue }
+        func next() -> UInt64 {
+            number.wrappingAdd(1, ordering: .relaxed).newValue
+        }
 
         /// Skips a sequence number, so that the reader detects a gap in the next message.
         func skip() {
@@ -41,11 +45,15 @@ package final class NearCoherence: Sendable {
             hasMissedInvalidation.store(true, ordering: .relaxed)
         }
     }
+
     private final class Shard: Sendable {
         let directory: Lock<SharerDirectory>
 
-        init(bytesMax: Int) { directory = Lock(SharerDirectory(bytesMax: bytesMax)) }
+        init(bytesMax: Int) {
+            directory = Lock(SharerDirectory(bytesMax: bytesMax))
+        }
     }
+
     private struct Readers {
         var byPeer: [PeerID: Receiver] = [:]
         var count: UInt64 = 0
@@ -64,7 +72,11 @@ package final class NearCoherence: Sendable {
     private let receivedSequences = Lock<[PeerID: InvalidationSequence]>([:])
 
     init(near: NearStore, cluster: Cluster, bytesMax: Int) {
-        (self.near, directory, table, clock, counters) = (near, cluster.directory, cluster.table, cluster.clock, cluster.counters)
+        self.near = near
+        directory = cluster.directory
+        table = cluster.table
+        clock = cluster.clock
+        counters = cluster.counters
         bulkInvalidations = Lock(BulkInvalidationLog(position: cluster.clock.reading()))
         shards = (0..<Self.shardCount).map { _ in Shard(bytesMax: bytesMax / Self.shardCount) }
     }
@@ -75,7 +87,8 @@ package final class NearCoherence: Sendable {
     /// value or recheck its stamp. Otherwise, the peer could miss the invalidation for a concurrent write.
     /// - Returns: The invalidation sequence number for the response.
     func registerReader(_ hash: UInt64, _ stamp: Stamp, with peer: PeerID, nearMilliseconds: UInt64) -> UInt64 {
-        let receiver = receiver(peer), now = ClusterClock.coarseMilliseconds
+        let receiver = receiver(peer)
+        let now = ClusterClock.coarseMilliseconds
         let until = now + max(nearMilliseconds, Self.renewableMilliseconds) + Self.transitMilliseconds
         let displaced = shard(hash).directory.withLock {
             $0.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until, now: now)
@@ -99,21 +112,32 @@ package final class NearCoherence: Sendable {
         let sharers = shard(hash).directory.withLock {
             $0.sharersToInvalidate(hash, clock: stamp.clock, now: ClusterClock.coarseMilliseconds)
         }
-        if sharers != 0 { sendInvalidation(sharers, .key(hash: hash, below: stamp)) }
+        if sharers != 0 {
+            sendInvalidation(sharers, .key(hash: hash, below: stamp))
+        }
     }
 
     /// Invalidates near-cache entries after a slot was repaired, because its keys may have changed without individual invalidations.
     func repaired(_ slot: Slot) {
         near.markPossiblyStale(CollectionOfOne(slot))
         // Repairs come in bursts after a partition, so the directory is searched only once for all repairs of a tick.
-        if table.routing.placement.owner(of: slot) == table.routing.me { repairedSlots.withLock { $0.insert(slot) } }
+        if table.routing.placement.owner(of: slot) == table.routing.me {
+            repairedSlots.withLock { $0.insert(slot) }
+        }
     }
 
     private func invalidateRepairedSlots() {
-        let slots = repairedSlots.withLock { exchange(&$0, with: SlotSet()) }, now = ClusterClock.coarseMilliseconds
-        if slots.isEmpty { return }
+        let slots = repairedSlots.withLock { exchange(&$0, with: SlotSet()) }
+        let now = ClusterClock.coarseMilliseconds
+        if slots.isEmpty {
+            return
+        }
         let entries = shards.flatMap { $0.directory.withLock { $0.removeEntries(in: slots, now: now) } }
-        if entries.count > Self.repairedKeysMax { invalidateAll() } else { entries.forEach(invalidate) }
+        if entries.count > Self.repairedKeysMax {
+            invalidateAll()
+        } else {
+            entries.forEach(invalidate)
+        }
     }
 
     private func invalidate(_ entry: SharerDirectory.EvictedEntry) {
@@ -140,7 +164,8 @@ package final class NearCoherence: Sendable {
     /// - Parameter position: The position in the reader's ``NearRenewal``.
     func confirmation(for reader: PeerID, after position: UInt64) -> NearConfirmation {
         invalidateRepairedSlots()
-        let receiver = receiver(reader), number = receiver.number.load(ordering: .relaxed)
+        let receiver = receiver(reader)
+        let number = receiver.number.load(ordering: .relaxed)
         return bulkInvalidations.withLock { log in
             // A position beyond the end comes from an earlier process with this peer's ID.
             log.confirmation(after: max(position > log.position ? 0 : position, receiver.firstPosition), number: number)
@@ -149,12 +174,16 @@ package final class NearCoherence: Sendable {
 
     /// Invalidates all near-cache entries that other peers have received from this peer.
     package func invalidateAll() {
-        for part in shards { part.directory.withLock { $0.removeAll() } }
+        for part in shards {
+            part.directory.withLock { $0.removeAll() }
+        }
         sendInvalidation(.max, .everything)
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        for receiver in readers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) { send(receiver, subject) }
+        for receiver in readers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) {
+            send(receiver, subject)
+        }
     }
 
     private func send(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
@@ -162,29 +191,43 @@ package final class NearCoherence: Sendable {
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
             frames.append(WireInvalidation(subject, number: receiver.next()))
         }
-        if isSent == true { counters.add(.invalidationsSent) } else { receiver.skip() }
+        if isSent == true {
+            counters.add(.invalidationsSent)
+        } else {
+            receiver.skip()
+        }
     }
 
     private func receiver(_ peer: PeerID) -> Receiver {
         readers.withLock { receivers in
-            if let receiver = receivers.byPeer[peer] { return receiver }
+            if let receiver = receivers.byPeer[peer] {
+                return receiver
+            }
             receivers.count &+= 1
             // Start numbering at the current clock reading. The numbers then exceed those of any earlier `Receiver` for this peer.
             let receiver = Receiver(
-                peer, bit: 1 << (receivers.count % 64), number: clock.reading(), firstPosition: bulkInvalidations.withLock { $0.position })
+                peer,
+                bit: 1 << (receivers.count % 64),
+                number: clock.reading(),
+                firstPosition: bulkInvalidations.withLock { $0.position }
+            )
             receivers.byPeer[peer] = receiver
             return receiver
         }
     }
 
-    private func shard(_ hash: UInt64) -> Shard { shards[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)] }
+    private func shard(_ hash: UInt64) -> Shard {
+        shards[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)]
+    }
 
     // MARK: As reader
 
     /// Returns whether a response may be near-cached. The owner must allow that, and the owner's earlier invalidations must have arrived.
     func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
         guard number != 0 else { return false }
-        if receivedSequences.withLock({ $0[owner, default: InvalidationSequence()].recordResponse(number) }) { return true }
+        if receivedSequences.withLock({ $0[owner, default: InvalidationSequence()].recordResponse(number) }) {
+            return true
+        }
         foundGap(of: owner)
         return false
     }
@@ -192,14 +235,21 @@ package final class NearCoherence: Sendable {
     func received(_ invalidation: WireInvalidation, from owner: PeerID) {
         counters.add(.invalidationsReceived)
         switch invalidation.subject {
-        case .everything: invalidateEntries(owner)
+        case .everything:
+            invalidateEntries(owner)
         case .key(let hash, let stamp):
             // Do not use a stamp that is too far in the future. The near cache would reject new entries until the clock reached that stamp.
-            if clock.accepts(stamp) { near.invalidate(hash: hash, upTo: stamp) } else { invalidateEntries(owner) }
+            if clock.accepts(stamp) {
+                near.invalidate(hash: hash, upTo: stamp)
+            } else {
+                invalidateEntries(owner)
+            }
         }
         // Record the number last, because a renewal relies on all recorded invalidations having been applied.
         let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordInvalidation(invalidation.number) }
-        if !isComplete { foundGap(of: owner) }
+        if !isComplete {
+            foundGap(of: owner)
+        }
     }
 
     private func foundGap(of owner: PeerID) {
@@ -217,7 +267,9 @@ package final class NearCoherence: Sendable {
 
     /// Handles a broken connection, on which invalidations may have been lost in either direction.
     package func closed(to peer: PeerID) {
-        if let receiver = readers.withLock({ $0.byPeer[peer] }) { receiver.skip() }
+        if let receiver = readers.withLock({ $0.byPeer[peer] }) {
+            receiver.skip()
+        }
         invalidateEntries(peer)
     }
 
@@ -225,12 +277,16 @@ package final class NearCoherence: Sendable {
     package func tick() {
         invalidateRepairedSlots()
         let view = table.routing.view
-        func isGone(_ peer: PeerID) -> Bool { view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil }
+        func isGone(_ peer: PeerID) -> Bool {
+            view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil
+        }
         let lagging = readers.withLock { receivers in
             let lagging = receivers.byPeer.values.filter {
                 $0.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
             }
-            for peer in receivers.byPeer.keys where isGone(peer) { receivers.byPeer[peer] = nil }
+            for peer in receivers.byPeer.keys where isGone(peer) {
+                receivers.byPeer[peer] = nil
+            }
             return lagging
         }
         for receiver in lagging {
@@ -238,7 +294,9 @@ package final class NearCoherence: Sendable {
             send(receiver, .everything)
         }
         receivedSequences.withLock { sequences in
-            for owner in sequences.keys where isGone(owner) { sequences[owner] = nil }
+            for owner in sequences.keys where isGone(owner) {
+                sequences[owner] = nil
+            }
         }
     }
 }

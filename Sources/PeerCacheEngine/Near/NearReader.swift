@@ -3,7 +3,9 @@
 package class NearObject: @unchecked Sendable {  // unchecked: it is immutable, and so is its only subclass
     package final let tags: NearTags?
 
-    init(tags: NearTags?) { self.tags = tags }
+    init(tags: NearTags?) {
+        self.tags = tags
+    }
 }
 
 /// A near-cache entry. It holds the decoded value, or the encoded bytes if each reader must get its own object.
@@ -56,13 +58,16 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
     /// running any other user code in between.
     @usableFromInline
-    package func enter(_ key: UnsafeRawBufferPointer) -> Hit? { enter(key, mayExtend: true) }
+    package func enter(_ key: UnsafeRawBufferPointer) -> Hit? {
+        enter(key, mayExtend: true)
+    }
 
     @inline(__always)
     private func enter(_ key: UnsafeRawBufferPointer, mayExtend: Bool) -> Hit? {
         // The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that
         // are close to expiry are therefore checked against the precise clock.
-        let now = ClusterClock.coarseMilliseconds, hash = HashSecret.hash(key, secretAt: secret)
+        let now = ClusterClock.coarseMilliseconds
+        let hash = HashSecret.hash(key, secretAt: secret)
         guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key) }) else { return nil }
         let hit = Hit(object: entry.object, line: entry.readerSlot)
         let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
@@ -72,7 +77,9 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         }
         // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
         let scrambled = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) } &* 0x9E37_79B9_7F4A_7C15
-        if scrambled <= sampleThreshold { untyped._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) } }
+        if scrambled <= sampleThreshold {
+            untyped._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) }
+        }
         return hit
     }
 
@@ -84,5 +91,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
 
     @usableFromInline
     @inline(never)
-    package func leave(_ hit: Hit) { store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.line) } }
+    package func leave(_ hit: Hit) {
+        store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.line) }
+    }
 }

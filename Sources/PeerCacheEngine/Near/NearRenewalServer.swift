@@ -6,11 +6,16 @@ struct NearRenewalServer: Sendable {
     let lease: LeaseKeeper
 
     func serve(_ message: IncomingMessage) {
-        let reply = message.reply, reader = reply.connection.peer
-        guard let renewal = try? NearRenewal(message.body) else { return reply.reject(.malformed) }
+        let reply = message.reply
+        let reader = reply.connection.peer
+        guard let renewal = try? NearRenewal(message.body) else {
+            return reply.reject(.malformed)
+        }
         countReads(renewal.reads, of: reader)
         // Use the shorter lease that applies to writes. Once that has lapsed, another peer may have replaced this one and changed values.
-        guard lease.allowsWrites else { return reply.send(cluster.notOwner) }
+        guard lease.allowsWrites else {
+            return reply.send(cluster.notOwner)
+        }
         reply.send(.body(ByteBuffer(bytes: coherence.confirmation(for: reader, after: renewal.position).bytes)))
     }
 
@@ -43,7 +48,9 @@ extension KeyOwner {
             return found
         }
         guard case .found(let info) = outcome else { return nil }
-        if cache.isRefreshDue(key.hash, info) { cache.refresh(HashedKey(bytes: Array(key.bytes), hash: key.hash), above: info.stamp) }
+        if cache.isRefreshDue(key.hash, info) {
+            cache.refresh(HashedKey(bytes: Array(key.bytes), hash: key.hash), above: info.stamp)
+        }
         return info.stamp
     }
 }

@@ -11,12 +11,16 @@ package final class NearRenewer: Sendable {
     private let leases = Lock<[PeerID: NearLease]>([:])
 
     init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, server: NearRenewalServer) {
-        (self.cluster, self.caches, self.coherence, self.server) = (cluster, caches, coherence, server)
+        self.cluster = cluster
+        self.caches = caches
+        self.coherence = coherence
+        self.server = server
     }
 
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
     func extend(_ key: KeyView, in cache: UntypedCache) -> Bool {
-        let routing = cluster.routing, now = ClusterClock.monotonicMilliseconds
+        let routing = cluster.routing
+        let now = ClusterClock.monotonicMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
         return cache.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, nowMilliseconds: now) { clock in
             let confirmedAt = leases.withLock { leases in
@@ -31,13 +35,19 @@ package final class NearRenewer: Sendable {
 
     /// Sends the renewals that are due. Called every 100 ms.
     func tick() {
-        if leases.withLock({ $0.isEmpty }) { return }
+        if leases.withLock({ $0.isEmpty }) {
+            return
+        }
         // With three renewals per `nearFor`, one can fail without any entry expiring. The interval is shortened by half a tick, so that a
         // tick that comes slightly early does not delay the renewal until the next one.
         let nearFor = caches.all.filter(\.renewsNearEntries).reduce(900) { min($0, $1.nearMilliseconds) }
-        let routing = cluster.routing, now = ClusterClock.monotonicMilliseconds, interval = max(nearFor / 3, 50) - 50
+        let routing = cluster.routing
+        let now = ClusterClock.monotonicMilliseconds
+        let interval = max(nearFor / 3, 50) - 50
         let due = leases.withLock { leases in
-            for owner in leases.keys where routing.placement.index(of: owner) == nil { leases[owner] = nil }
+            for owner in leases.keys where routing.placement.index(of: owner) == nil {
+                leases[owner] = nil
+            }
             return routing.placement.members.compactMap { member in
                 leases[member.id]?.beginRenewal(now: now, interval: interval).map { (owner: member.id, renewal: $0) }
             }
@@ -54,7 +64,9 @@ package final class NearRenewer: Sendable {
     }
 
     private func send(_ renewal: NearRenewal, to owner: PeerID) {
-        guard let connection = cluster.directory.connection(to: owner) else { return finish(.failed, of: owner) }
+        guard let connection = cluster.directory.connection(to: owner) else {
+            return finish(.failed, of: owner)
+        }
         cluster.counters.add(.nearRenewals)
         let deadline = cluster.makeDeadline().nanoseconds
         connection.call(Message(.renewNear, body: renewal.bytes), until: deadline) { [weak self] response in
@@ -86,21 +98,30 @@ package final class NearRenewer: Sendable {
             let latest = Stamp(clock: removals.tags.reduce(removals.clearedThrough) { max($0, $1.clock) }, origin: 0)
             guard cluster.clock.accepts(latest) else { return .failed }
             cache.near.raiseClearWatermark(cache.index.value, to: Stamp(clock: removals.clearedThrough, origin: 0))
-            if !removals.tags.isEmpty { removeTags(removals.tags, in: cache) }
-            if removals.isIncomplete { cache.near.markPossiblyStale(cache: cache.index.value) }
+            if !removals.tags.isEmpty {
+                removeTags(removals.tags, in: cache)
+            }
+            if removals.isIncomplete {
+                cache.near.markPossiblyStale(cache: cache.index.value)
+            }
         }
         return .confirmed(position: confirmation.position)
     }
 
     /// Applies the tag removals that this peer has missed. They also affect the values that it owns, so its own readers must learn of them.
     private func removeTags(_ records: [TagRemovalRecord], in cache: UntypedCache) {
-        let log = cache.store.tagLog, discardedClock = log.discardedClock(in: cache.index)
+        let log = cache.store.tagLog
+        let discardedClock = log.discardedClock(in: cache.index)
         let missed = records.filter { !log.isRemoved(ValueTags([$0.tag]), in: cache.index, clock: $0.clock) }
         // A record that the log may have discarded is not passed on. It could otherwise circulate between the peers forever.
         cache.store.removeTags(missed.filter { $0.clock <= discardedClock }, in: cache.index)
         let new = missed.filter { $0.clock > discardedClock }
-        if !new.isEmpty { cache.removeLocally(new) }
+        if !new.isEmpty {
+            cache.removeLocally(new)
+        }
     }
 
-    private func finish(_ outcome: NearLease.Outcome, of owner: PeerID) { leases.withLock { $0[owner]?.finish(outcome) } }
+    private func finish(_ outcome: NearLease.Outcome, of owner: PeerID) {
+        leases.withLock { $0[owner]?.finish(outcome) }
+    }
 }

@@ -15,6 +15,7 @@ final class NearSampler: Sendable {
         var clock: UInt64
         var hitClock: UInt64
     }
+
     private struct State {
         var checks: [Sample] = []
         /// The sampled keys as ``WireKeys``. The memory is reserved in advance, so that a hit does not allocate.
@@ -39,7 +40,9 @@ final class NearSampler: Sendable {
         clusterClock = clock
         checkThreshold = interval == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (interval - 1).leadingZeroBitCount)
         threshold = interval == 0 ? 0 : max(checkThreshold, .max / HotKeys.sampling)
-        if interval > 0 { state.withLock { $0.keys.reserveCapacity(Self.keyBytesMax) } }
+        if interval > 0 {
+            state.withLock { $0.keys.reserveCapacity(Self.keyBytesMax) }
+        }
     }
 
     /// Records a sampled hit. Only a staleness check allocates, which is acceptable because few hits are checked.
@@ -62,7 +65,9 @@ final class NearSampler: Sendable {
     /// Returns the samples since the last call, and the number of hits that each of the `keys` stands for.
     func take(totalHits: @autoclosure () -> UInt64) -> (checks: [Sample], keys: [[UInt8]], weight: Double)? {
         state.withLock { state in
-            if state.keys.isEmpty { return nil }
+            if state.keys.isEmpty {
+                return nil
+            }
             let keys = state.keys.withUnsafeBytes { WireKeys($0)?.map { Array($0) } ?? [] }
             let countedHits = exchange(&state.countedHits, with: totalHits())
             state.keys.removeAll(keepingCapacity: true)
@@ -77,13 +82,19 @@ extension UntypedCache {
     /// Counts the sampled keys, and asks their owners whether the checked hits were stale. Called every 100 ms.
     func compareSamples() {
         guard let (samples, keys, weight) = sampler.take(totalHits: counters.value(.nearHits)) else { return }
-        for key in keys { hotKeys.add(HotKeys.Key(cache: index, bytes: key), weight: weight) }
-        if samples.isEmpty { return }
+        for key in keys {
+            hotKeys.add(HotKeys.Key(cache: index, bytes: key), weight: weight)
+        }
+        if samples.isEmpty {
+            return
+        }
         cluster.tasks.start {
             for sample in samples {
                 guard let latestClock = await self.ownerClock(sample.key) else { continue }
                 // Increment `nearStale` first. Otherwise, a metrics snapshot in between would count a stale sample as fresh.
-                if latestClock > sample.clock, latestClock <= sample.hitClock { self.counters.add(.nearStale) }
+                if latestClock > sample.clock, latestClock <= sample.hitClock {
+                    self.counters.add(.nearStale)
+                }
                 self.counters.add(.nearSamples)
             }
         }
@@ -93,10 +104,14 @@ extension UntypedCache {
     private func ownerClock(_ key: [UInt8]) async -> UInt64? {
         let key = self.key(key)
         guard let owner = cluster.routing.owner(key.hash) else { return nil }
-        if owner == cluster.me { return key.withView(storedInfo)?.stamp.clock }
+        if owner == cluster.me {
+            return key.withView(storedInfo)?.stamp.clock
+        }
         switch await cluster.call(owner, message(.inspect, key: key.bytes), timeout: cluster.defaultTimeout) {
-        case .inspected(.stored(let stamp, _)), .inspected(.missing(_, _, let stamp, _)): return stamp > .zero ? stamp.clock : nil
-        default: return nil
+        case .inspected(.stored(let stamp, _)), .inspected(.missing(_, _, let stamp, _)):
+            return stamp > .zero ? stamp.clock : nil
+        default:
+            return nil
         }
     }
 }

@@ -13,20 +13,37 @@ extension UntypedCache {
     /// Adds an entry to the near cache. Its lifetime counts from the `token`, because the response may have been delayed.
     /// - Parameter ttlMilliseconds: The value's remaining TTL, or `nil` if it does not expire.
     package func keepNear(
-        _ object: AnyObject, for key: HashedKey, bytes: Int, stamp: Stamp, ttlMilliseconds: UInt64?, token: NearStore.Token, isWrite: Bool
+        _ object: AnyObject,
+        for key: HashedKey,
+        bytes: Int,
+        stamp: Stamp,
+        ttlMilliseconds: UInt64?,
+        token: NearStore.Token,
+        isWrite: Bool
     ) {
         let lifetime = min(ttlMilliseconds ?? .max, max(nearMilliseconds, renewsNearEntries ? NearCoherence.renewableMilliseconds : 0))
         key.withView { key in
             _ = near.insert(
-                object, hash: key.hash, cache: index.value, key: key.bytes, encodedBytes: bytes, stamp: stamp,
-                expires: token.milliseconds + min(nearMilliseconds, lifetime), deadline: token.milliseconds + lifetime,
-                nowMilliseconds: ClusterClock.coarseMilliseconds, token: token, isWrite: isWrite)
+                object,
+                hash: key.hash,
+                cache: index.value,
+                key: key.bytes,
+                encodedBytes: bytes,
+                stamp: stamp,
+                expires: token.milliseconds + min(nearMilliseconds, lifetime),
+                deadline: token.milliseconds + lifetime,
+                nowMilliseconds: ClusterClock.coarseMilliseconds,
+                token: token,
+                isWrite: isWrite
+            )
         }
     }
 
     /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. A `nil` stamp drops any entry.
     package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
-        if usesNear { key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) } }
+        if usesNear {
+            key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
+        }
     }
 
     package func dropNear(_ key: KeyView, below stamp: Stamp) {
@@ -56,7 +73,12 @@ extension UntypedCache {
     /// number for the response, which is 0 if the value must not be near-cached.
     /// - Parameter reader: The peer to register for invalidations, or `nil` if it does not want a near-cache entry.
     package func visitStored(
-        _ key: KeyView, upTo limit: Int, for reader: PeerID?, now: Tick, orExpired: Bool = false, withTags: Bool = false,
+        _ key: KeyView,
+        upTo limit: Int,
+        for reader: PeerID?,
+        now: Tick,
+        orExpired: Bool = false,
+        withTags: Bool = false,
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
         var registration: (stamp: Stamp, near: UInt64)?
@@ -66,7 +88,11 @@ extension UntypedCache {
             registration = (info.stamp, registerReader(key.hash, info.stamp, with: reader))
         }
         return store.visit(
-            id(key.hash), key.bytes.bytes, now: orExpired ? now : freshnessCutoff(at: now), upTo: limit, withTags: withTags
+            id(key.hash),
+            key.bytes.bytes,
+            now: orExpired ? now : freshnessCutoff(at: now),
+            upTo: limit,
+            withTags: withTags
         ) { info, value in
             body(info, value, registration?.stamp == info.stamp ? registration?.near ?? 0 : 0)
         }

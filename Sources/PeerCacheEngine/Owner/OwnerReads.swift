@@ -10,34 +10,56 @@ package struct KeyOwner: KeyHolder {
     // MARK: Requests from other peers
 
     func serveGet(_ request: CacheRequest, loadedBy loader: Request.Loader, usesNear: Bool) {
-        let cache = cache, reply = request.reply, routing = cluster.routing
+        let cache = cache
+        let reply = request.reply
+        let routing = cluster.routing
         let callerCanLoad = loader == .caller || (loader == .callerIfOwnerCannot && cache.loader == nil)
         let outcome = read(request.hash, routing, callerCanLoad: callerCanLoad) {
             request.respondWithStoredValue(usesNear: usesNear, refreshes: true, else: .noLoader) ? () : nil
         }
         switch outcome {
-        case .refused: return reply.send(.notOwner(placement: routing.digest))
+        case .refused:
+            return reply.send(.notOwner(placement: routing.digest))
         case .takingOver:
             return readFromTakeoverSource(request.key) { found in
-                if found != nil { cache.counters.add(.served) }
+                if found != nil {
+                    cache.counters.add(.served)
+                }
                 reply.send(found.map { .value($0) } ?? cache.cluster.notOwner)
             }
-        case .found, .absent, .needsLoad: cache.counters.add(.served)
+        case .found, .absent, .needsLoad:
+            cache.counters.add(.served)
         }
-        if case .found = outcome { return }
-        let key = request.key, miss = cache.missReason(key)
-        if case .absent = outcome { return reply.send(.noLoader(miss: miss)) }
+        if case .found = outcome {
+            return
+        }
+        let key = request.key
+        let miss = cache.missReason(key)
+        if case .absent = outcome {
+            return reply.send(.noLoader(miss: miss))
+        }
         request.callers.joinLoad(key, of: cache, for: reply, callerCanLoad: callerCanLoad) { result in
             switch result {
             // The backing store has no value either, but the caller may have a loader.
-            case .absent where cache.backingStore != nil && cache.loader == nil && !callerCanLoad: reply.send(.noLoader(miss: miss))
+            case .absent where cache.backingStore != nil && cache.loader == nil && !callerCanLoad:
+                reply.send(.noLoader(miss: miss))
             case .value(let loaded) where loaded.isStored && loaded.bytes.readableBytes > WireLimits.chunkBytes:
                 cache.respondWithLargeValue(
-                    key, byteCount: loaded.bytes.readableBytes, reply, usesNear: usesNear, orExpired: loaded.isExpired, miss: miss,
-                    else: .noLoader)
+                    key,
+                    byteCount: loaded.bytes.readableBytes,
+                    reply,
+                    usesNear: usesNear,
+                    orExpired: loaded.isExpired,
+                    miss: miss,
+                    else: .noLoader
+                )
             default:
                 cache.respond(
-                    reply, with: result, nearNumber: usesNear ? cache.share(result, key, with: reply.connection.peer) : 0, miss: miss)
+                    reply,
+                    with: result,
+                    nearNumber: usesNear ? cache.share(result, key, with: reply.connection.peer) : 0,
+                    miss: miss
+                )
             }
         }
     }
@@ -45,9 +67,13 @@ package struct KeyOwner: KeyHolder {
     /// Answers a caller that cannot reach the owner. This never loads the key. If this replica may have missed a write, it reports a miss.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
         let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
-        guard isLocalReplicaUsable(request.hash), isOwnerConnected else { return request.reply.send(.absent()) }
+        guard isLocalReplicaUsable(request.hash), isOwnerConnected else {
+            return request.reply.send(.absent())
+        }
         cache.counters.add(.served)
-        if !request.respondWithStoredValue(orExpired: allowsExpired) { request.respondWithMiss() }
+        if !request.respondWithStoredValue(orExpired: allowsExpired) {
+            request.respondWithMiss()
+        }
     }
 
     // MARK: Reads
@@ -70,12 +96,16 @@ package struct KeyOwner: KeyHolder {
     ///   - lookUp: Reads the value from the local store, in the form that the caller needs.
     package func read<Value>(_ hash: UInt64, _ routing: Routing, callerCanLoad: Bool = false, lookUp: () -> Value?) -> LocalRead<Value> {
         let admission = cache.replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
-        guard admission == .admitted else { return admission == .takingOver ? .takingOver : .refused }
+        guard admission == .admitted else {
+            return admission == .takingOver ? .takingOver : .refused
+        }
         if let value = lookUp() {
             recordRead(hash)
             return .found(value)
         }
-        if callerCanLoad || cache.hasDataSource { return .needsLoad }
+        if callerCanLoad || cache.hasDataSource {
+            return .needsLoad
+        }
         // Check again, because the slot may have been handed off and released during the lookup. The miss would then be false.
         return cache.replicator.isServing(hash) ? .absent : .refused
     }
@@ -101,7 +131,9 @@ package struct KeyOwner: KeyHolder {
         }
         guard cache.replicator.isServing(key.hash) || cache.canLoad(lease.stamp) else { return .notServing }
         let tierResult = await readThrough(key, lease)
-        if case .found(let found) = tierResult { return .value(found) }
+        if case .found(let found) = tierResult {
+            return .value(found)
+        }
         let result = await cache.loadFromSource(key, lease: lease.stamp) {
             isLocalReplicaUsable(key.hash) ? cache.storedValue(key, orExpired: true) : nil
         } fill: { content in
@@ -109,7 +141,9 @@ package struct KeyOwner: KeyHolder {
         }
         if let result {
             // If the result was not stored, near caches may still have an older value that this peer has dropped or evicted.
-            if key.withView(cache.storedInfo) == nil { invalidateNearEntries(of: key, below: lease.stamp) }
+            if key.withView(cache.storedInfo) == nil {
+                invalidateNearEntries(of: key, below: lease.stamp)
+            }
             return result
         }
         // The cache has no loader, and no caller that can load the key is still waiting. If the slot has moved, do not report a miss,
@@ -127,7 +161,9 @@ package struct KeyOwner: KeyHolder {
         isLocalReplicaUsable(key.hash) ? cache.cachedFallback(key) : nil
     }
 
-    package func hasSlot(_ hash: UInt64) -> Bool { cache.replicator.hasReplica(Slot(hash: hash)) }
+    package func hasSlot(_ hash: UInt64) -> Bool {
+        cache.replicator.hasReplica(Slot(hash: hash))
+    }
 
     /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
     package func fill(_ content: Content, to key: HashedKey, _ lease: LoadToken, writesBehind: Bool) -> Bool {
@@ -154,7 +190,9 @@ package struct KeyOwner: KeyHolder {
         // Near caches may still have an older value, even if this peer has evicted its own copy.
         invalidateNearEntries(of: key, below: cache.nearInvalidationStamp(key.hash, lease.stamp))
         send(content, of: key, stamp: lease.stamp, to: otherReplicas(key.hash))
-        if writesBehind { cache.backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp) }
+        if writesBehind {
+            cache.backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp)
+        }
         return true
     }
 
@@ -166,7 +204,9 @@ package struct KeyOwner: KeyHolder {
 
     /// Records a read. Reads are reported to the replicas, so that they do not evict the key (`protocol.md, "Isolation of caches"`).
     func recordRead(_ hash: UInt64) {
-        if cache.copies > 1 { cache.replicator.recentReads.record(cache.id(hash)) }
+        if cache.copies > 1 {
+            cache.replicator.recentReads.record(cache.id(hash))
+        }
         cache.auditor?.recordRead(hash)
     }
 }
@@ -188,7 +228,9 @@ extension UntypedCache {
         sampleForAudit(key.hash)
         var miss = missCheckingTags { self.miss(key, known: max(known, $0)) }
         miss.canLoad = callerCanLoad
-        guard mayServeStale || callerCanLoad else { return loads.join(miss, waiter: waiter) }
+        guard mayServeStale || callerCanLoad else {
+            return loads.join(miss, waiter: waiter)
+        }
         var softTimeout: Duration?
         if let fallback = cachedFallback(key, known: known) {
             guard case .value(let value) = fallback, !value.isStored else {
@@ -206,11 +248,14 @@ extension UntypedCache {
             }
             switch decision {
             case .serveStale:
-                if progress == .none { loads.refresh(miss) }
+                if progress == .none {
+                    loads.refresh(miss)
+                }
                 counters.add(.expiredHits)
                 waiter(fallback)
                 return 0
-            case .wait(let time): softTimeout = time
+            case .wait(let time):
+                softTimeout = time
             }
         }
         // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
@@ -218,11 +263,15 @@ extension UntypedCache {
             // A build that hangs never reports its result, and later readers must not keep waiting for such builds.
             self.dependencyNode.supersededKeys.remove(key)
             let fallback = self.cachedFallback(key, known: known)
-            if case .value(let value) = fallback, !value.isStored { self.counters.add(.expiredHits) }
+            if case .value(let value) = fallback, !value.isStored {
+                self.counters.add(.expiredHits)
+            }
             return fallback
         }
         let id = loads.join(miss) { waiter($0.hasFailed ? staleResult() ?? $0 : $0) }
-        if let softTimeout { loads.setSoftTimeout(id, to: softTimeout, else: staleResult) }
+        if let softTimeout {
+            loads.setSoftTimeout(id, to: softTimeout, else: staleResult)
+        }
         return id
     }
 
@@ -231,7 +280,9 @@ extension UntypedCache {
     ///   - known: The latest stamp that the caller knows for the key.
     ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
     package func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
-        let latestStamp = max(known, knownStamp(key)), loadKey = loadKey(key), depth = LoadContext.currentDepth
+        let latestStamp = max(known, knownStamp(key))
+        let loadKey = loadKey(key)
+        let depth = LoadContext.currentDepth
         return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: latestStamp), latestKnownStamp: latestStamp) {
             let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
             let result = await LoadContext(depth: depth + 1, cache: self).run { await self.keyHolder.findOrLoad(key, lease: lease) }
@@ -247,7 +298,9 @@ extension UntypedCache {
     }
 
     /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
-    func canLoad(_ lease: Stamp) -> Bool { loader != nil || loads.canGrantLease(lease) }
+    func canLoad(_ lease: Stamp) -> Bool {
+        loader != nil || loads.canGrantLease(lease)
+    }
 
     /// Loads a key from the data source. If a waiting caller can load the key, that caller is asked first. Otherwise, the loader runs.
     /// - Parameters:
@@ -256,7 +309,10 @@ extension UntypedCache {
     ///   - fill: Stores the loaded value or absence, and returns whether it was stored. The waiters receive the result either way.
     /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
     package func loadFromSource(
-        _ key: HashedKey, lease: Stamp, storedAs stamp: Stamp? = nil, replacing old: () -> FoundValue? = { nil },
+        _ key: HashedKey,
+        lease: Stamp,
+        storedAs stamp: Stamp? = nil,
+        replacing old: () -> FoundValue? = { nil },
         fill: (Content) async -> Bool
     ) async -> LoadResult? {
         let startedAt = ClusterClock.monotonicNanoseconds
@@ -270,15 +326,22 @@ extension UntypedCache {
             case .tooLarge:
                 await replace(key, by: .tombstone(), fill)
                 return .tooLarge
-            case .abandoned: break
+            case .abandoned:
+                break
             }
         }
         // The task is cancelled if the load timed out, all waiters left, or the peer is stopping. Fail instead of reporting a miss.
-        if Task.isCancelled { return .failed(CancellationError()) }
+        if Task.isCancelled {
+            return .failed(CancellationError())
+        }
         guard let loader else { return nil }
         return await storeLoadResult(key, stamp ?? lease, checksResult: mayServeStale, since: startedAt, fill: fill) {
             try await callLoader(
-                loader, for: key, old: loader.receivesOldValue ? old() : nil, renewal: InputRenewal(building: key, in: self))
+                loader,
+                for: key,
+                old: loader.receivesOldValue ? old() : nil,
+                renewal: InputRenewal(building: key, in: self)
+            )
         }
     }
 
@@ -287,7 +350,11 @@ extension UntypedCache {
     ///   - checksResult: If true, an absence is cached, and the load fails if its source version is older than the stored value's.
     ///   - load: Produces the result, or returns `nil` if too many loaders are running.
     package func storeLoadResult(
-        _ key: HashedKey, _ stamp: Stamp, checksResult: Bool, since startedAt: Int64, fill: (Content) async -> Bool,
+        _ key: HashedKey,
+        _ stamp: Stamp,
+        checksResult: Bool,
+        since startedAt: Int64,
+        fill: (Content) async -> Bool,
         _ load: () async throws -> ErasedLoader.Result?
     ) async -> LoadResult {
         counters.add(.loads)
@@ -304,15 +371,26 @@ extension UntypedCache {
                 return .absent(ttlMilliseconds: result.isStored ? remaining : 0)
             }
             // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
-            let ttl = ttl(result.ttl, key.hash), remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0
+            let ttl = ttl(result.ttl, key.hash)
+            let remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0
             var loaded = LoadedValue(
-                bytes: bytes, object: object, stamp: stamp, ttlMilliseconds: remaining, isStored: false, tags: result.tags)
+                bytes: bytes,
+                object: object,
+                stamp: stamp,
+                ttlMilliseconds: remaining,
+                isStored: false,
+                tags: result.tags
+            )
             if bytes.readableBytes > cluster.valueBytesMax {
                 warnOfOversizedValue(bytes.readableBytes)
-                if result.isStored { await replace(key, by: removal(by: bytes), fill) }
+                if result.isStored {
+                    await replace(key, by: removal(by: bytes), fill)
+                }
             } else if result.tags == .tooMany {
                 warnOfTooManyTags()
-                if result.isStored { await replace(key, by: removal(by: bytes), fill) }
+                if result.isStored {
+                    await replace(key, by: removal(by: bytes), fill)
+                }
             } else if result.isStored {
                 loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
                 adoptStoredTTL(&loaded, of: key)
@@ -321,7 +399,9 @@ extension UntypedCache {
                     dependencyNode.loadedEntries.insert(key, stamp: stamp)
                 }
             }
-            if checksResult, result.isStored, isOutdated(loaded, key) { throw OutdatedSource() }
+            if checksResult, result.isStored, isOutdated(loaded, key) {
+                throw OutdatedSource()
+            }
             return .value(loaded)
         } catch {
             counters.add(.loadErrors)

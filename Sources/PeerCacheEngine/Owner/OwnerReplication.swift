@@ -10,7 +10,9 @@ extension KeyOwner {
         for replica in replicas {
             let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: replica)
             cluster.counters.add(isSent ? .copiesSent : .copiesDropped)
-            if !isSent { cache.replicator.missed(key.hash, by: replica) }
+            if !isSent {
+                cache.replicator.missed(key.hash, by: replica)
+            }
         }
     }
 
@@ -20,11 +22,14 @@ extension KeyOwner {
             // Wait for the replicas to acknowledge a large value. ``ReplicationTracker`` cannot verify its delivery, because the value is
             // sent in chunks and the tracker's request could arrive before the last chunk.
             let isStarted = cluster.tasks.start {
-                let timeout = cluster.requestTimeout, others = stored.others
+                let timeout = cluster.requestTimeout
+                let others = stored.others
                 _ = await replicateAndWait(content, of: key, stamp: stored.stamp, by: others.count, of: others, within: timeout)
                 cache.writes.replication.endWrite(bufferIndex)
             }
-            if isStarted != nil { return }
+            if isStarted != nil {
+                return
+            }
         }
         cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
         send(content, of: key, stamp: stored.stamp, to: stored.others)
@@ -33,16 +38,27 @@ extension KeyOwner {
 
     /// Sends a write to the replicas, and waits until `count` of them have the write or a newer entry. Returns whether they did in time.
     func replicateAndWait(
-        _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of replicas: [PeerID], within timeout: Duration
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        by count: Int,
+        of replicas: [PeerID],
+        within timeout: Duration
     ) async -> Bool {
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
-        if replicas.count == 1 { return await replicate(content, of: key, stamp: stamp, replicas[0], within: timeout) }
+        if replicas.count == 1 {
+            return await replicate(content, of: key, stamp: stamp, replicas[0], within: timeout)
+        }
         return await withTaskGroup(of: Bool.self) { group in
-            for replica in replicas { group.addTask { await replicate(content, of: key, stamp: stamp, replica, within: timeout) } }
+            for replica in replicas {
+                group.addTask { await replicate(content, of: key, stamp: stamp, replica, within: timeout) }
+            }
             var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
             for await isConfirmed in group {
                 confirmations.record(isConfirmed: isConfirmed)
-                if confirmations.isFinished { break }
+                if confirmations.isFinished {
+                    break
+                }
             }
             // This cancels only the waiting. The writes are already in flight.
             group.cancelAll()
@@ -56,7 +72,12 @@ extension KeyOwner {
     /// leave all replicas stale, and a crash of the owner would lose the whole slot.
     /// - Parameter bufferIndex: The result of ``ReplicationTracker/beginWrite()``. The write ends when the last request has finished.
     func replicateLargeAndWait(
-        _ content: Content, of key: HashedKey, stamp: Stamp, by count: Int, of replicas: [PeerID], within timeout: Duration,
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        by count: Int,
+        of replicas: [PeerID],
+        within timeout: Duration,
         ending bufferIndex: Int?
     ) async -> Bool {
         // While its caller waits, a value queues for the connections. Refusing it would mark all replicas as stale after a short burst.
@@ -79,7 +100,13 @@ extension KeyOwner {
                 for replica in replicas {
                     group.addTask {
                         let isConfirmed = await replicate(
-                            content, of: key, stamp: stamp, replica, within: timeout, isAbandoned: isAbandoned)
+                            content,
+                            of: key,
+                            stamp: stamp,
+                            replica,
+                            within: timeout,
+                            isAbandoned: isAbandoned
+                        )
                         continuation.yield(isConfirmed)
                     }
                 }
@@ -106,7 +133,11 @@ extension KeyOwner {
     }
 
     private func replicate(
-        _ content: Content, of key: HashedKey, stamp: Stamp, _ replica: PeerID, within timeout: Duration,
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        _ replica: PeerID,
+        within timeout: Duration,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Bool {
         let message = cache.message(.replicate(stamp), key: key.bytes, content: content)
@@ -120,7 +151,9 @@ extension KeyOwner {
             let result =
                 response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !hasExpired(content, stamp)) }
                 ?? .missed
-            if result == .missed { cache.replicator.missed(key.hash, by: replica) }
+            if result == .missed {
+                cache.replicator.missed(key.hash, by: replica)
+            }
             return result == .confirmed
         }
         return false
@@ -141,12 +174,20 @@ extension KeyOwner {
             cluster.counters.add(.clockSkew)
             return request.reply.reject(.clockSkew)
         }
-        let content = request.message.content, result = cache.apply(content, to: request.view, stamp: stamp)
-        if case .value(_, _, .fill, _) = content {} else { for observer in cache.observers { observer.replicated(request.hash) } }
+        let content = request.message.content
+        let result = cache.apply(content, to: request.view, stamp: stamp)
+        if case .value(_, _, .fill, _) = content {
+        } else {
+            for observer in cache.observers {
+                observer.replicated(request.hash)
+            }
+        }
         let outdated = cache.nearInvalidationStamp(request.hash, stamp)
         cache.dropNear(request.view, below: outdated)
         // This peer may own the key. An owner can receive a newer entry from a repair or from the previous owner.
-        if result == .stored || result == .discarded, cache.usesNear { cache.coherence.changed(request.hash, outdated) }
+        if result == .stored || result == .discarded, cache.usesNear {
+            cache.coherence.changed(request.hash, outdated)
+        }
         request.reply.send(.applied(ResponseStatus(result)))
     }
 }

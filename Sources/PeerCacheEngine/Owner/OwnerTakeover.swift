@@ -13,11 +13,17 @@ extension KeyOwner {
         let replicator = cache.replicator
         @Sendable func complete(_ found: FoundValue?) {
             replicator.forwardedReads.subtract(1, ordering: .relaxed)
-            if found == nil { replicator.prioritize(key.slot) } else { cluster.counters.add(.warmHits) }
+            if found == nil {
+                replicator.prioritize(key.slot)
+            } else {
+                cluster.counters.add(.warmHits)
+            }
             completion(found)
         }
         let hasRoom = replicator.forwardedReads.add(1, ordering: .relaxed).newValue <= Self.maxForwardedReads
-        if !hasRoom || cluster.tasks.start({ complete(await fetchFromTakeoverSource(key)) }) == nil { complete(nil) }
+        if !hasRoom || cluster.tasks.start({ complete(await fetchFromTakeoverSource(key)) }) == nil {
+            complete(nil)
+        }
     }
 
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {

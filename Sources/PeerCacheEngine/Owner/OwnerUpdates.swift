@@ -1,7 +1,9 @@
 /// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
 extension KeyOwner {
     func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
-        let key = request.key, reply = request.reply, needsUpdateLock = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
+        let key = request.key
+        let reply = request.reply
+        let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
         let outcome = read(request.hash, cluster.routing) {
             !needsUpdateLock && request.respondWithStoredValue(else: .overtaken) ? () : nil
         }
@@ -9,31 +11,45 @@ extension KeyOwner {
         case .takingOver:
             cache.replicator.prioritize(key.slot)
             fallthrough
-        case .refused: return reply.send(cluster.notOwner)
-        case .found, .absent, .needsLoad: cache.counters.add(.served)
+        case .refused:
+            return reply.send(cluster.notOwner)
+        case .found, .absent, .needsLoad:
+            cache.counters.add(.served)
         }
-        if case .found = outcome { return }
+        if case .found = outcome {
+            return
+        }
         let deadline = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) {
             let lockToken = needsUpdateLock ? await cache.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
-            guard let versioned = await readForUpdate(at: key, updateLock: lockToken) else { return reply.send(cluster.notOwner) }
+            guard let versioned = await readForUpdate(at: key, updateLock: lockToken) else {
+                return reply.send(cluster.notOwner)
+            }
             // Release the update lock if the caller timed out while waiting for it.
-            if ClusterClock.monotonicNanoseconds > deadline { cache.updateQueue.release(key.bytes, versioned.updateLock) }
+            if ClusterClock.monotonicNanoseconds > deadline {
+                cache.updateQueue.release(key.bytes, versioned.updateLock)
+            }
             reply.send(.versionedValue(versioned))
         }
     }
 
     func serveCompareAndSet(
-        _ request: CacheRequest, after versioned: VersionedValue, preserving preserved: UpdateAction.PreservedAttributes
+        _ request: CacheRequest,
+        after versioned: VersionedValue,
+        preserving preserved: UpdateAction.PreservedAttributes
     ) {
-        let key = request.key, reply = request.reply, callers = request.callers
+        let key = request.key
+        let reply = request.reply
+        let callers = request.callers
         let received = Content(request.message.content)
         guard let content = inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp) else {
             cache.updateQueue.release(key.bytes, versioned.updateLock)
             return reply.reject(.overtaken)
         }
         let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
-        guard isWaitingForRenewal(key, lockedBy: versioned.updateLock) else { return serve(write, to: key, reply, callers) }
+        guard isWaitingForRenewal(key, lockedBy: versioned.updateLock) else {
+            return serve(write, to: key, reply, callers)
+        }
         callers.start(reply) {
             await waitForRenewal(key, lockedBy: versioned.updateLock)
             serve(write, to: key, reply, callers)
@@ -54,20 +70,31 @@ extension KeyOwner {
             versioned.updateLock = updateLock
             // Check again that this peer serves the slot. If the slot was just released, the key may still have a value on the new owner.
             // Reporting a miss would make the update start from an empty value.
-            if cache.replicator.isServing(key.hash) { return versioned }
+            if cache.replicator.isServing(key.hash) {
+                return versioned
+            }
         }
         cache.updateQueue.release(key.bytes, updateLock)
         return nil
     }
 
     /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
-    package func inheritAttributes(_ content: Content, preserving preserved: UpdateAction.PreservedAttributes, of key: KeyView, seen: Stamp)
+    package func inheritAttributes(
+        _ content: Content,
+        preserving preserved: UpdateAction.PreservedAttributes,
+        of key: KeyView,
+        seen: Stamp
+    )
         -> Content?
     {
         guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
         guard let info = cache.storedInfo(key), info.stamp == seen else { return nil }
-        if preserved.contains(.expiry) { ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:)) }
-        if preserved.contains(.tags), info.tagCount > 0 { tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes) }
+        if preserved.contains(.expiry) {
+            ttl = cache.millisecondsLeft(info).map(Duration.init(milliseconds:))
+        }
+        if preserved.contains(.tags), info.tagCount > 0 {
+            tags = cache.store.tags(cache.id(key.hash), key.bytes.bytes)
+        }
         return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
     }
 
@@ -79,7 +106,8 @@ extension KeyOwner {
         guard case .found(let loaded) = await readThrough(key, lease) else { return nil }
         return VersionedValue(
             found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
-            latestKnownStamp: lease.stamp)
+            latestKnownStamp: lease.stamp
+        )
     }
 
     /// Whether the caller holds the key's lock, but cannot write yet because the renewal of this peer's ownership lease is late.

@@ -9,7 +9,9 @@ extension KeyOwner {
     }
 
     func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
-        guard cluster.clock.accepts(stamp) else { return request.reply.reject(.clockSkew) }
+        guard cluster.clock.accepts(stamp) else {
+            return request.reply.reject(.clockSkew)
+        }
         let write = Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp)
         serve(write, to: request.key, request.reply, request.callers)
     }
@@ -18,20 +20,32 @@ extension KeyOwner {
         let isRemovalOfOlder = write.olderThan != nil
         @Sendable func respond(_ stored: Stored) {
             switch stored.status {
-            case .notOwner: reply.send(cluster.notOwner)
-            case _ where isRemovalOfOlder: reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
+            case .notOwner:
+                reply.send(cluster.notOwner)
+            case _ where isRemovalOfOlder:
+                reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
             case .ok:
                 reply.send(.written(stored.stamp, nearNumber: usesNear ? cache.share(key, stored.stamp, with: reply.connection.peer) : 0))
-            case .superseded: reply.send(.superseded(stored.stamp))
-            case let status: reply.reject(status)
+            case .superseded:
+                reply.send(.superseded(stored.stamp))
+            case let status:
+                reply.reject(status)
             }
         }
         if cache.ackedBy > 1, !isRemovalOfOlder {
-            callers.start(reply) { do { respond(try await self.write(write, to: key)) } catch { reply.send(.timedOut()) } }
+            callers.start(reply) {
+                do {
+                    respond(try await self.write(write, to: key))
+                } catch {
+                    reply.send(.timedOut())
+                }
+            }
             return
         }
         let stored = writeNow(write, to: key)
-        guard let store = cache.backingStore else { return respond(stored) }
+        guard let store = cache.backingStore else {
+            return respond(stored)
+        }
         store.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
     }
 
@@ -54,11 +68,17 @@ extension KeyOwner {
         package var staysInRegion = false
 
         package init(
-            content: Content, deadlineMilliseconds: UInt64? = nil, start: Stamp = .zero, versionedValue: VersionedValue? = nil,
+            content: Content,
+            deadlineMilliseconds: UInt64? = nil,
+            start: Stamp = .zero,
+            versionedValue: VersionedValue? = nil,
             olderThan: Stamp? = nil
         ) {
-            (self.content, self.deadlineMilliseconds, self.start) = (content, deadlineMilliseconds, start)
-            (self.versionedValue, self.olderThan) = (versionedValue, olderThan)
+            self.content = content
+            self.deadlineMilliseconds = deadlineMilliseconds
+            self.start = start
+            self.versionedValue = versionedValue
+            self.olderThan = olderThan
         }
     }
 
@@ -70,11 +90,16 @@ extension KeyOwner {
 
         package var status: ResponseStatus {
             switch step {
-            case .replicate: .ok
-            case .superseded: .superseded
-            case .tooLate: .tooLate
-            case .conflict: .overtaken
-            case .refuse: .notOwner
+            case .replicate:
+                .ok
+            case .superseded:
+                .superseded
+            case .tooLate:
+                .tooLate
+            case .conflict:
+                .overtaken
+            case .refuse:
+                .notOwner
             }
         }
     }
@@ -87,11 +112,19 @@ extension KeyOwner {
         // Track the write only briefly, because no later write can be reported as replicated in the meantime. Tracking starts after the
         // wait for the key's lock, and ends before the wait for the tier.
         var bufferIndex: Int?
-        defer { if let bufferIndex { cache.writes.replication.endWrite(bufferIndex) } }
+        defer {
+            if let bufferIndex {
+                cache.writes.replication.endWrite(bufferIndex)
+            }
+        }
         let stored = await cache.updateQueue.write(
-            key.bytes, updateLock: write.versionedValue?.updateLock, until: deadline?.nanoseconds ?? .max
+            key.bytes,
+            updateLock: write.versionedValue?.updateLock,
+            until: deadline?.nanoseconds ?? .max
         ) {
-            if cache.ackedBy < cache.copies { bufferIndex = cache.writes.replication.beginWrite() }
+            if cache.ackedBy < cache.copies {
+                bufferIndex = cache.writes.replication.beginWrite()
+            }
             return store(write, to: key)
         }
         guard case .replicate(let count, let isRequired) = stored.step else { return stored }
@@ -102,25 +135,44 @@ extension KeyOwner {
             let isConfirmed: Bool
             if write.content.large == nil {
                 isConfirmed = await replicateAndWait(
-                    write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout)
+                    write.content,
+                    of: key,
+                    stamp: stored.stamp,
+                    by: count,
+                    of: stored.others,
+                    within: timeout
+                )
             } else {
                 let trackedWrite = bufferIndex.take()
                 isConfirmed = await replicateLargeAndWait(
-                    write.content, of: key, stamp: stored.stamp, by: count, of: stored.others, within: timeout, ending: trackedWrite)
+                    write.content,
+                    of: key,
+                    stamp: stored.stamp,
+                    by: count,
+                    of: stored.others,
+                    within: timeout,
+                    ending: trackedWrite
+                )
             }
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
             // Some replicas have not confirmed the write, so keep tracking it. The write could still be lost, because the peers that have
             // stored it may be on the minority side of an undetected partition.
             if !isConfirmed || count < stored.others.count {
-                if let bufferIndex { cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others) }
-                if write.deadlineMilliseconds == nil { cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me) }
+                if let bufferIndex {
+                    cache.writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
+                }
+                if write.deadlineMilliseconds == nil {
+                    cache.writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
+                }
             }
             let lease = cache.replicator.lease
             guard OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld) else {
                 throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
             }
         }
-        if let bufferIndex = bufferIndex.take() { cache.writes.replication.endWrite(bufferIndex) }
+        if let bufferIndex = bufferIndex.take() {
+            cache.writes.replication.endWrite(bufferIndex)
+        }
         if let store = cache.backingStore {
             await withCheckedContinuation { continuation in store.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() } }
         }
@@ -129,9 +181,12 @@ extension KeyOwner {
 
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
     package func writeNow(_ write: Write, to key: HashedKey) -> Stored {
-        if cache.copies == 1 { return store(write, to: key) }
+        if cache.copies == 1 {
+            return store(write, to: key)
+        }
         // Begin tracking before the stamp is created. Otherwise, the tracker could report that stamp as replicated too early.
-        let bufferIndex = cache.writes.replication.beginWrite(), stored = store(write, to: key)
+        let bufferIndex = cache.writes.replication.beginWrite()
+        let stored = store(write, to: key)
         if case .replicate = stored.step, !stored.others.isEmpty {
             sendTracked(write.content, of: key, stored, bufferIndex)
         } else {
@@ -142,16 +197,23 @@ extension KeyOwner {
 
     /// Stamps a write and applies it to the local store. The result tells the caller how to proceed.
     package func store(_ write: Write, to key: HashedKey) -> Stored {
-        defer { if let versioned = write.versionedValue { cache.updateQueue.release(key.bytes, versioned.updateLock) } }
+        defer {
+            if let versioned = write.versionedValue {
+                cache.updateQueue.release(key.bytes, versioned.updateLock)
+            }
+        }
         // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
         // comparison would fail needlessly whenever an eviction raises the watermark.
-        let lockToken = write.versionedValue?.updateLock, isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
+        let lockToken = write.versionedValue?.updateLock
+        let isLocked = cache.updateQueue.isLocked(key.bytes, by: lockToken)
         let expected = isLocked ? nil : write.versionedValue?.latestKnownStamp
         var isBlocked = false
         var decision =
             write.olderThan.map { OwnerWrite(removingOlderThan: $0) }
             ?? OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
-        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else { return Stored(step: .refuse) }
+        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
+            return Stored(step: .refuse)
+        }
         let observers = cache.observers.filter { $0.observes(write, in: cache) }
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
@@ -162,20 +224,36 @@ extension KeyOwner {
                     let isLockedOut =
                         isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)
                     isBlocked = isLockedOut || cache.writes.fence.rejects(start: write.start)
-                    if isBlocked { return nil }
+                    if isBlocked {
+                        return nil
+                    }
                     let stamp = decision.stamp(
-                        above: $0, makeStamp: { cluster.makeStamp(above: $0, until: write.deadlineMilliseconds) },
-                        isServing: { cache.replicator.acceptsWrites(key.hash) })
-                    if let stamp { for observer in observers { observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp) } }
+                        above: $0,
+                        makeStamp: { cluster.makeStamp(above: $0, until: write.deadlineMilliseconds) },
+                        isServing: { cache.replicator.acceptsWrites(key.hash) }
+                    )
+                    if let stamp {
+                        for observer in observers {
+                            observer.willStore(OwnedKey(key, of: cache), hash: key.hash, stamp)
+                        }
+                    }
                     return stamp
                 }
             }
         }
-        if isBlocked { return Stored(step: .refuse) }
-        if stamp > .zero { for observer in observers { observer.stored(OwnedKey(key, of: cache)) } }
+        if isBlocked {
+            return Stored(step: .refuse)
+        }
+        if stamp > .zero {
+            for observer in observers {
+                observer.stored(OwnedKey(key, of: cache))
+            }
+        }
         let others = otherReplicas(key.hash)
         let step = decision.next(after: result, others: others.count)
-        if case .replicate = step { invalidateNearEntries(of: key, below: stamp) }
+        if case .replicate = step {
+            invalidateNearEntries(of: key, below: stamp)
+        }
         return Stored(step: step, stamp: stamp, others: others)
     }
 
@@ -191,5 +269,7 @@ extension KeyOwner {
 }
 
 extension OwnedKey {
-    package init(_ key: HashedKey, of cache: UntypedCache) { self.init(cache: cache.index, bytes: key.bytes) }
+    package init(_ key: HashedKey, of cache: UntypedCache) {
+        self.init(cache: cache.index, bytes: key.bytes)
+    }
 }

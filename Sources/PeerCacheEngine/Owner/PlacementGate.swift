@@ -29,13 +29,18 @@ package final class PlacementGate: Sendable {
     private let clock: ClusterClock
     private let caches: CacheRegistry
 
-    init(clock: ClusterClock, caches: CacheRegistry) { (self.clock, self.caches) = (clock, caches) }
+    init(clock: ClusterClock, caches: CacheRegistry) {
+        self.clock = clock
+        self.caches = caches
+    }
 
     /// Check this after locking a key. If the gate closes concurrently, either this returns `true` or ``whileClosed(_:)`` sees the lock.
     package var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// Whether the placement is changing, or has changed after `stamp` was created.
-    package func hasChanged(since stamp: Stamp) -> Bool { state.withLock { $0.isClosed || $0.openedAt > stamp.clock } }
+    package func hasChanged(since stamp: Stamp) -> Bool {
+        state.withLock { $0.isClosed || $0.openedAt > stamp.clock }
+    }
 
     /// Waits until no key is locked at this peer or the task is cancelled, and then calls `adopt`. Only one task may call this at a time.
     func whileClosed(_ adopt: () -> Void) async {
@@ -47,15 +52,23 @@ package final class PlacementGate: Sendable {
     }
 
     private func waitForLocks() async {
-        let timeouts = timeouts.withLock { $0 }, closedAt = ClusterClock.monotonicNanoseconds
-        var progress: [UInt64: Progress] = [:], nextCheck = closedAt
+        let timeouts = timeouts.withLock { $0 }
+        let closedAt = ClusterClock.monotonicNanoseconds
+        var progress: [UInt64: Progress] = [:]
+        var nextCheck = closedAt
         while !Task.isCancelled {
             // Do not wait for locks in strict caches. Their quorum writes cannot finish until the peers have adopted the placement.
             let queues = caches.inUse.filter { $0.votes == nil && $0.updateQueue.hasLocksExactly }.map(\.updateQueue)
-            if queues.isEmpty { return }
+            if queues.isEmpty {
+                return
+            }
             let now = ClusterClock.monotonicNanoseconds
             if now - closedAt >= timeouts.total {
-                for queue in queues { for (key, token) in queue.locks { queue.release(key, token) } }
+                for queue in queues {
+                    for (key, token) in queue.locks {
+                        queue.release(key, token)
+                    }
+                }
                 return
             }
             if now >= nextCheck {
@@ -68,15 +81,24 @@ package final class PlacementGate: Sendable {
 
     /// Releases the locks of transactions that have been idle for `timeout`. Returns the value to pass as `previous` in the next call.
     private func expireIdleLocks(
-        in queues: [UpdateQueue], after timeout: Int64, _ previous: [UInt64: Progress], now: Int64
+        in queues: [UpdateQueue],
+        after timeout: Int64,
+        _ previous: [UInt64: Progress],
+        now: Int64
     ) -> [UInt64: Progress] {
         let locks = queues.flatMap { queue in queue.locks.map { (queue: queue, key: $0.key, token: $0.token) } }
         var current: [UInt64: Progress] = [:]
         for (token, tokenLocks) in Dictionary(grouping: locks, by: { $0.token }) {
             var progress = previous[token] ?? (tokenLocks.count, now)
-            if progress.keyCount != tokenLocks.count { progress = (tokenLocks.count, now) }
+            if progress.keyCount != tokenLocks.count {
+                progress = (tokenLocks.count, now)
+            }
             current[token] = progress
-            if now - progress.changedAt >= timeout { for lock in tokenLocks { lock.queue.release(lock.key, token) } }
+            if now - progress.changedAt >= timeout {
+                for lock in tokenLocks {
+                    lock.queue.release(lock.key, token)
+                }
+            }
         }
         return current
     }

@@ -5,13 +5,18 @@ package final class ReplicationTracker: Sendable {
     private let cluster: Cluster
     private let replicator: Replicator
 
-    init(cluster: Cluster, replicator: Replicator) { (self.cluster, self.replicator) = (cluster, replicator) }
+    init(cluster: Cluster, replicator: Replicator) {
+        self.cluster = cluster
+        self.replicator = replicator
+    }
 
     /// The clock reading up to which all of this peer's writes have been replicated.
     var replicatedThrough: UInt64 { progress.withLock { $0.replicatedThrough } }
 
     /// Starts tracking a write that may be journaled. Call this before creating the write's stamp, and pass the result to `endWrite`.
-    package func beginWrite() -> Int { progress.withLock { $0.beginWrite() } }
+    package func beginWrite() -> Int {
+        progress.withLock { $0.beginWrite() }
+    }
 
     /// Records the replicas that a write is about to be sent to.
     /// - Parameter buffer: The buffer index that ``beginWrite()`` returned.
@@ -19,7 +24,9 @@ package final class ReplicationTracker: Sendable {
         progress.withLock { $0.willSend(buffer, slot: Slot(hash: hash), to: replicas) }
     }
 
-    package func endWrite(_ buffer: Int) { progress.withLock { $0.endWrite(buffer) } }
+    package func endWrite(_ buffer: Int) {
+        progress.withLock { $0.endWrite(buffer) }
+    }
 
     /// Records a write that was sent to a replica but not acknowledged. The next ``tick()`` checks whether the write arrived.
     func sent(_ hash: UInt64, to replica: PeerID) {
@@ -33,11 +40,15 @@ package final class ReplicationTracker: Sendable {
     /// Marks the in-flight writes to a replica as missed, because its connection has broken.
     func connectionLost(to replica: PeerID) {
         let slots = progress.withLock { $0.slots(sentTo: replica) }
-        if !slots.isEmpty { replicator.missed(slots, by: replica) }
+        if !slots.isEmpty {
+            replicator.missed(slots, by: replica)
+        }
     }
 
     /// Resets the progress after the clock has moved backwards. This is safe because the earlier writes never reached other peers.
-    package func reset() { progress.withLock { $0.reset() } }
+    package func reset() {
+        progress.withLock { $0.reset() }
+    }
 
     /// Checks that the replicas have received the writes that were sent to them. Called every 100 ms.
     package func tick() {
@@ -49,18 +60,25 @@ package final class ReplicationTracker: Sendable {
             progress.beginRound(clock: cluster.clock.nextReading(above: 0))
             return progress.sentInRound
         }
-        guard let sentInRound else { return isChecking.store(false, ordering: .releasing) }
+        guard let sentInRound else {
+            return isChecking.store(false, ordering: .releasing)
+        }
         let isStarted = cluster.tasks.start { [self] in
             for (replica, _) in sentInRound {
-                let isAnswered = await replicatedThrough(at: replica) != nil, count = cluster.directory.connectionCount(to: replica)
+                let isAnswered = await replicatedThrough(at: replica) != nil
+                let count = cluster.directory.connectionCount(to: replica)
                 let missed = self.progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: count) }
-                if let missed { replicator.missed(missed, by: replica) }
+                if let missed {
+                    replicator.missed(missed, by: replica)
+                }
             }
             let hasUnreportedMisses = replicator.hasUnreportedMisses
             self.progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
             self.isChecking.store(false, ordering: .releasing)
         }
-        if isStarted == nil { isChecking.store(false, ordering: .releasing) }
+        if isStarted == nil {
+            isChecking.store(false, ordering: .releasing)
+        }
     }
 
     /// Asks another peer how far its own writes have been replicated. Returns `nil` if the peer does not respond. A response also proves

@@ -17,8 +17,10 @@ package enum LoadResult: Sendable {
     /// Whether the load produced no usable result, in which case a stale value may be served instead.
     package var hasFailed: Bool {
         switch self {
-        case .value, .absent, .lease, .tooLarge: false
-        case .notServing, .refused, .failed: true
+        case .value, .absent, .lease, .tooLarge:
+            false
+        case .notServing, .refused, .failed:
+            true
         }
     }
 }
@@ -41,16 +43,28 @@ package struct LoadedValue: Sendable {
 extension LoadedValue {
     package init(_ found: FoundValue) {
         self.init(
-            bytes: found.bytes, stamp: found.stamp, ttlMilliseconds: found.ttlMilliseconds, isStored: true, isExpired: found.isExpired,
-            tags: found.tags)
+            bytes: found.bytes,
+            stamp: found.stamp,
+            ttlMilliseconds: found.ttlMilliseconds,
+            isStored: true,
+            isExpired: found.isExpired,
+            tags: found.tags
+        )
     }
 }
 
 extension FoundValue {
     init(_ loaded: LoadedValue) {
         self.init(
-            bytes: loaded.bytes, object: loaded.object, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .loaded,
-            isCacheable: loaded.isStored, isExpired: loaded.isExpired, tags: loaded.tags)
+            bytes: loaded.bytes,
+            object: loaded.object,
+            stamp: loaded.stamp,
+            ttlMilliseconds: loaded.ttlMilliseconds,
+            source: .loaded,
+            isCacheable: loaded.isStored,
+            isExpired: loaded.isExpired,
+            tags: loaded.tags
+        )
     }
 }
 
@@ -80,13 +94,16 @@ package final class SingleFlight: Sendable {
         /// The ID of the task that enforces the waiter's soft timeout.
         var timer: UInt64?
         var retryIfStale: (@Sendable (Stamp, ValueTags?) -> Miss?)?
-        var continuesWithoutWaiters = false, canLoad = false
+        var continuesWithoutWaiters = false
+        var canLoad = false
     }
+
     /// A load that is suspended until the caller that holds its lease reports a result.
     private struct GrantedLease {
         let old: FoundValue?
         let load: CheckedContinuation<LoadLease.Outcome?, Never>
     }
+
     private struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
@@ -103,25 +120,38 @@ package final class SingleFlight: Sendable {
             return lastWaiterID
         }
     }
+
     private let state: Lock<State>
     private let cache: String
     private let timeout: Duration
     private let keysAreSecret = Atomic(false)
-    private let tasks: TaskOwner, timers: TaskOwner
+    private let tasks: TaskOwner
+    private let timers: TaskOwner
     private let clock: ClusterClock
     private let counters: StripedCounters<CacheCounter>
 
     /// - Parameter cache: The cache's name, for error messages.
     init(
-        cache: String, timeout: Duration, loadsMax: Int, loaders: TaskOwner, timers: TaskOwner, clock: ClusterClock,
+        cache: String,
+        timeout: Duration,
+        loadsMax: Int,
+        loaders: TaskOwner,
+        timers: TaskOwner,
+        clock: ClusterClock,
         counters: StripedCounters<CacheCounter>
     ) {
-        (self.cache, tasks, self.timers, self.clock, self.counters) = (cache, loaders, timers, clock, counters)
+        self.cache = cache
+        tasks = loaders
+        self.timers = timers
+        self.clock = clock
+        self.counters = counters
         self.timeout = max(.milliseconds(1), timeout)
         state = Lock(State(coalescer: LoadCoalescer(timeout: self.timeout, loadsMax: loadsMax)))
     }
 
-    func hideKeys() { keysAreSecret.store(true, ordering: .relaxed) }
+    func hideKeys() {
+        keysAreSecret.store(true, ordering: .relaxed)
+    }
 
     // MARK: Waiters
 
@@ -132,17 +162,30 @@ package final class SingleFlight: Sendable {
         let now = clock.nowForLoads()
         var effects: [LoadCoalescer.Effect] = []
         let id: WaiterID? = state.withLock { state in
-            if state.isStopped { return nil }
+            if state.isStopped {
+                return nil
+            }
             let id = state.enter(waiter)
             if let retry = miss.retryIfStale {
                 state.waiting[id] = Waiting(
-                    waiter: waiter, retryIfStale: retry, continuesWithoutWaiters: miss.continuesWithoutWaiters, canLoad: miss.canLoad)
+                    waiter: waiter,
+                    retryIfStale: retry,
+                    continuesWithoutWaiters: miss.continuesWithoutWaiters,
+                    canLoad: miss.canLoad
+                )
             }
             state.coalescer.handle(
                 .miss(
-                    miss.key, waiter: id, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp,
-                    continuesWithoutWaiters: miss.continuesWithoutWaiters, canLoad: miss.canLoad),
-                now: now, into: &effects)
+                    miss.key,
+                    waiter: id,
+                    lease: miss.lease,
+                    latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: miss.continuesWithoutWaiters,
+                    canLoad: miss.canLoad
+                ),
+                now: now,
+                into: &effects
+            )
             return id
         }
         guard let id else {
@@ -150,14 +193,18 @@ package final class SingleFlight: Sendable {
             return 0
         }
         // If there are no effects, the waiter has joined a running load.
-        if effects.isEmpty { counters.add(.coalescedWaits) }
+        if effects.isEmpty {
+            counters.add(.coalescedWaits)
+        }
         perform(effects, load: miss.load)
         return id
     }
 
     /// Reloads a stored key in the background, without a waiter.
     package func refresh(_ miss: Miss) {
-        if state.withLock({ $0.isStopped }) { return }
+        if state.withLock({ $0.isStopped }) {
+            return
+        }
         handle(.refresh(miss.key, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp), load: miss.load)
     }
 
@@ -166,7 +213,9 @@ package final class SingleFlight: Sendable {
         return state.withLock { $0.coalescer.progress(of: key, latestKnownStamp: latestStamp, now: now) }
     }
 
-    package func load(_ miss: Miss) async -> LoadResult { await wait { join(miss, waiter: $0) } }
+    package func load(_ miss: Miss) async -> LoadResult {
+        await wait { join(miss, waiter: $0) }
+    }
 
     /// Calls `join` with a waiter, and suspends until that waiter gets a result. Cancelling the task does not affect other waiters.
     /// - Parameter join: Registers the waiter and returns its ID.
@@ -179,30 +228,40 @@ package final class SingleFlight: Sendable {
                     ticket.id = id
                     return ticket.isCancelled
                 }
-                if isCancelled { abandon(id) }
+                if isCancelled {
+                    abandon(id)
+                }
             }
         } onCancel: {
             let id = ticket.withLock { ticket in
                 ticket.isCancelled = true
                 return ticket.id
             }
-            if let id { abandon(id) }
+            if let id {
+                abandon(id)
+            }
         }
     }
 
     /// Removes a waiter, which receives a `CancellationError` unless it already has a result.
     /// - Parameter releasesLease: Whether to also release the lease if the waiter has been granted it.
-    func abandon(_ id: WaiterID, releasesLease: Bool = true) { leave(id, with: .failed(CancellationError()), releasesLease: releasesLease) }
+    func abandon(_ id: WaiterID, releasesLease: Bool = true) {
+        leave(id, with: .failed(CancellationError()), releasesLease: releasesLease)
+    }
 
     private func leave(_ id: WaiterID, with result: LoadResult, releasesLease: Bool) {
         let now = clock.nowForLoads()
         var effects: [LoadCoalescer.Effect] = []
         let waiting = state.withLock { state in
             let waiting = state.waiting.removeValue(forKey: id)
-            if waiting != nil || releasesLease { state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects) }
+            if waiting != nil || releasesLease {
+                state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects)
+            }
             return waiting
         }
-        if let waiting { notify([waiting], result) }
+        if let waiting {
+            notify([waiting], result)
+        }
         perform(effects)
     }
 
@@ -214,20 +273,30 @@ package final class SingleFlight: Sendable {
             leave(id, with: result, releasesLease: false)
         }
         // If too many tasks are running to start a timer, time out immediately.
-        guard let timer = timers.start({ if (try? await ClusterClock.sleep(for: softTimeout)) != nil { timeOut() } }) else {
+        guard
+            let timer = timers.start({
+                if (try? await ClusterClock.sleep(for: softTimeout)) != nil {
+                    timeOut()
+                }
+            })
+        else {
             return timeOut()
         }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
             return state.waiting[id] == nil
         }
-        if isAnswered { timers.cancel(timer) }
+        if isAnswered {
+            timers.cancel(timer)
+        }
     }
 
     // MARK: Leases
 
     /// Returns whether one of the load's waiters can load the key itself.
-    func canGrantLease(_ lease: Stamp) -> Bool { state.withLock { $0.coalescer.canGrant(lease) } }
+    func canGrantLease(_ lease: Stamp) -> Bool {
+        state.withLock { $0.coalescer.canGrant(lease) }
+    }
 
     /// Offers a load's lease to the waiters that can load the key, one waiter at a time.
     /// - Parameters:
@@ -252,7 +321,9 @@ package final class SingleFlight: Sendable {
         }
     }
 
-    private func revokeLease(_ lease: Stamp) { state.withLock { $0.grants.removeValue(forKey: lease) }?.load.resume(returning: nil) }
+    private func revokeLease(_ lease: Stamp) {
+        state.withLock { $0.grants.removeValue(forKey: lease) }?.load.resume(returning: nil)
+    }
 
     /// Resumes a load with the outcome that the holder of its lease has reported.
     /// - Parameter waiter: Receives the final result of the load.
@@ -272,16 +343,23 @@ package final class SingleFlight: Sendable {
     // MARK: Timeouts
 
     /// Fails loads that take too long. Called every 100 ms.
-    package func tick() { handle(.tick) }
+    package func tick() {
+        handle(.tick)
+    }
 
     /// Fails all current and future waiters, because ``tick()`` will no longer be called to time them out.
     package func stop() {
         let (waiting, granted) = state.withLock { state in
             state.isStopped = true
-            defer { (state.waiting, state.grants) = ([:], [:]) }
+            defer {
+                state.waiting = [:]
+                state.grants = [:]
+            }
             return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.grants)
         }
-        for granted in granted.values { granted.load.resume(returning: nil) }
+        for granted in granted.values {
+            granted.load.resume(returning: nil)
+        }
         notify(waiting, .failed(Self.stopped))
     }
 
@@ -303,12 +381,17 @@ package final class SingleFlight: Sendable {
     private func perform(_ effects: [LoadCoalescer.Effect], load: (@Sendable (Stamp) async -> LoadResult)? = nil) {
         for effect in effects {
             switch effect {
-            case .startLoader(_, let lease): if let load { start(lease, load) }
-            case .resume: break  // This occurs only in response to `.finished`, which is handled below.
+            case .startLoader(_, let lease):
+                if let load {
+                    start(lease, load)
+                }
+            case .resume:
+                break  // This occurs only in response to `.finished`, which is handled below.
             case .grant(let waiter, let lease):
                 let old = state.withLock { $0.grants[lease]?.old }
                 resume([waiter], .lease(LoadLease(grantor: .local, number: waiter, old: old)))
-            case .noWaiterCanLoad(let lease): revokeLease(lease)
+            case .noWaiterCanLoad(let lease):
+                revokeLease(lease)
             case .timeOut(let waiters, let key, let lease):
                 cancel(lease)
                 let message =
@@ -316,8 +399,10 @@ package final class SingleFlight: Sendable {
                     + "\(KeyText(key.bytes, isSecret: keysAreSecret.load(ordering: .relaxed))). "
                     + "Check that it does not read the same key through the cache, which would deadlock."
                 resume(waiters, .failed(EngineError(.loadTimedOut, message)))
-            case .cancelLoader(let lease): cancel(lease)
-            case .reject(let waiter): resume([waiter], .refused)
+            case .cancelLoader(let lease):
+                cancel(lease)
+            case .reject(let waiter):
+                resume([waiter], .refused)
             }
         }
     }
@@ -327,29 +412,49 @@ package final class SingleFlight: Sendable {
         let isStarted = state.withLock { state in
             state.tasks[lease] = tasks.start {
                 var result = await load(lease)
-                if case .failed(is CancellationError) = result, self.tasks.isStopped { result = .failed(Self.stopped) }
+                if case .failed(is CancellationError) = result, self.tasks.isStopped {
+                    result = .failed(Self.stopped)
+                }
                 self.finished(lease, result)
             }
             return state.tasks[lease] != nil
         }
-        if !isStarted { finished(lease, tasks.isStopped ? .failed(Self.stopped) : .refused) }
+        if !isStarted {
+            finished(lease, tasks.isStopped ? .failed(Self.stopped) : .refused)
+        }
     }
 
     private func finished(_ lease: Stamp, _ result: LoadResult) {
         var effects: [LoadCoalescer.Effect] = []
         // `refused` and `notServing` do not count as failures, because they say nothing about the key's loader.
-        let hasFailed = if case .failed = result { true } else { false }
-        let isUnstored = if case .value(let loaded) = result { !loaded.isStored } else { false }
+        let hasFailed =
+            if case .failed = result {
+                true
+            } else {
+                false
+            }
+        let isUnstored =
+            if case .value(let loaded) = result {
+                !loaded.isStored
+            } else {
+                false
+            }
         state.withLock { state in
             state.tasks[lease] = nil
             state.coalescer.handle(
-                .finished(lease: lease, hasFailed: hasFailed, isDiscarded: isUnstored), now: clock.nowForLoads(), into: &effects)
+                .finished(lease: lease, hasFailed: hasFailed, isDiscarded: isUnstored),
+                now: clock.nowForLoads(),
+                into: &effects
+            )
         }
         for case .resume(var waiters, _) in effects {
             switch result {
-            case .value(let loaded): waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
-            case .absent: waiters.removeAll { moveToNewerLoad($0, ifStale: lease, nil) }
-            default: break
+            case .value(let loaded):
+                waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
+            case .absent:
+                waiters.removeAll { moveToNewerLoad($0, ifStale: lease, nil) }
+            default:
+                break
             }
             resume(waiters, result)
         }
@@ -365,16 +470,25 @@ package final class SingleFlight: Sendable {
             state.waiting[id]?.retryIfStale = nil
             state.coalescer.handle(
                 .miss(
-                    miss.key, waiter: id, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp,
-                    continuesWithoutWaiters: waiting.continuesWithoutWaiters, canLoad: waiting.canLoad),
-                now: now, into: &effects)
+                    miss.key,
+                    waiter: id,
+                    lease: miss.lease,
+                    latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: waiting.continuesWithoutWaiters,
+                    canLoad: waiting.canLoad
+                ),
+                now: now,
+                into: &effects
+            )
         }
         perform(effects, load: miss.load)
         return true
     }
 
     private func cancel(_ lease: Stamp) {
-        if let task = state.withLock({ $0.tasks.removeValue(forKey: lease) }) { tasks.cancel(task) }
+        if let task = state.withLock({ $0.tasks.removeValue(forKey: lease) }) {
+            tasks.cancel(task)
+        }
     }
 
     private func resume(_ waiters: [WaiterID], _ result: LoadResult) {
@@ -383,7 +497,9 @@ package final class SingleFlight: Sendable {
 
     private func notify(_ waiting: [Waiting], _ result: LoadResult) {
         for waiting in waiting {
-            if let timer = waiting.timer { timers.cancel(timer) }
+            if let timer = waiting.timer {
+                timers.cancel(timer)
+            }
             waiting.waiter(result)
         }
     }

@@ -12,22 +12,26 @@ package final class UpdateQueue: Sendable {
         /// The key lock, or `nil` for an update lock.
         let lock: KeyLock?
     }
+
     private struct Waiter {
         let holder: Holder
         /// The monotonic time after which the waiter gives up.
         let deadline: Int64
         let continuation: UnsafeContinuation<UInt64, Never>
     }
+
     private struct Queue {
         var holder: Holder
         var since: Int64
         var waiting: [Waiter] = []
     }
+
     /// Tracks a transaction's lock requests while this peer is serving them.
     private struct Requests {
         var count = 0
         var isAborted = false
     }
+
     private struct State {
         var requests: [UInt64: Requests] = [:]
         var queues: [[UInt8]: Queue] = [:]
@@ -35,6 +39,7 @@ package final class UpdateQueue: Sendable {
         var lockCount = 0
         var isStopped = false
     }
+
     private let state = Lock(State())
     private let queueCount = Atomic(0)
     private let lockCount = Atomic(0)
@@ -54,7 +59,9 @@ package final class UpdateQueue: Sendable {
         state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
     }
 
-    package func isFree(_ key: [UInt8]) -> Bool { isIdle || state.withLock { $0.queues[key] == nil } }
+    package func isFree(_ key: [UInt8]) -> Bool {
+        isIdle || state.withLock { $0.queues[key] == nil }
+    }
 
     // MARK: Update locks
 
@@ -64,7 +71,9 @@ package final class UpdateQueue: Sendable {
     ///   - deadline: The monotonic time at which to stop waiting.
     /// - Returns: The lock's number, which the caller must pass to `release`, or 0 if no lock is needed or the deadline has passed.
     package func acquireUpdateLock(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
-        if isIdle, !isWanted { return 0 }
+        if isIdle, !isWanted {
+            return 0
+        }
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
@@ -78,16 +87,23 @@ package final class UpdateQueue: Sendable {
             }
             guard var queue = state.queues[key], queue.holder.token == lockToken else { return nil }
             state.queues[key] = nil
-            if queue.holder.lock != nil { state.lockCount -= 1 }
+            if queue.holder.lock != nil {
+                state.lockCount -= 1
+            }
             guard !queue.waiting.isEmpty else { return nil }
             let next = queue.waiting.removeFirst()
-            (queue.holder, queue.since) = (next.holder, ClusterClock.monotonicNanoseconds)
+            queue.holder = next.holder
+            queue.since = ClusterClock.monotonicNanoseconds
             state.queues[key] = queue
-            if next.holder.lock != nil { state.lockCount += 1 }
+            if next.holder.lock != nil {
+                state.lockCount += 1
+            }
             return next
         }
         abandoned?.continuation.resume(returning: 0)
-        if let next { next.continuation.resume(returning: next.holder.token) }
+        if let next {
+            next.continuation.resume(returning: next.holder.token)
+        }
     }
 
     // MARK: Key locks
@@ -98,31 +114,47 @@ package final class UpdateQueue: Sendable {
     }
 
     /// Registers a lock request so that ``abortRequests(of:)`` can stop it. Call ``endRequest(of:)`` when the request has been served.
-    package func beginRequest(of token: UInt64) { state.withLock { $0.requests[token, default: Requests()].count += 1 } }
+    package func beginRequest(of token: UInt64) {
+        state.withLock { $0.requests[token, default: Requests()].count += 1 }
+    }
 
     package func endRequest(of token: UInt64) {
         state.withLock { state in
             state.requests[token]?.count -= 1
-            if state.requests[token]?.count == 0 { state.requests[token] = nil }
+            if state.requests[token]?.count == 0 {
+                state.requests[token] = nil
+            }
         }
     }
 
     /// Makes a transaction's registered requests fail when they try to lock further keys.
-    package func abortRequests(of token: UInt64) { state.withLock { $0.requests[token]?.isAborted = true } }
+    package func abortRequests(of token: UInt64) {
+        state.withLock { $0.requests[token]?.isAborted = true }
+    }
 
-    private func lock(of key: [UInt8]) -> KeyLock? { hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil }
+    private func lock(of key: [UInt8]) -> KeyLock? {
+        hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil
+    }
 
-    func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool { lockToken != nil && lock(of: key)?.token == lockToken }
+    func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool {
+        lockToken != nil && lock(of: key)?.token == lockToken
+    }
 
     /// Returns whether the key is locked by a transaction whose token is not `updateLock`.
-    func blocksWrite(of key: [UInt8], updateLock: UInt64?) -> Bool { lock(of: key).map { $0.token != updateLock } ?? false }
+    func blocksWrite(of key: [UInt8], updateLock: UInt64?) -> Bool {
+        lock(of: key).map { $0.token != updateLock } ?? false
+    }
 
     /// Whether a transaction that may write the key has locked it.
-    package func blocksRead(of key: [UInt8]) -> Bool { lock(of: key)?.isReadOnly == false }
+    package func blocksRead(of key: [UInt8]) -> Bool {
+        lock(of: key)?.isReadOnly == false
+    }
 
     /// Waits until the key's lock is released, so that a read cannot see only some of a transaction's writes.
     package func waitToRead(_ key: [UInt8]) async {
-        if blocksRead(of: key) { release(key, await acquireUpdateLock(key, isWanted: false)) }
+        if blocksRead(of: key) {
+            release(key, await acquireUpdateLock(key, isWanted: false))
+        }
     }
 
     /// Queues a write behind the key's lock, and calls `body` before the next transaction gets that lock.
@@ -139,10 +171,14 @@ package final class UpdateQueue: Sendable {
 
     /// Expires unused update locks, overdue key locks, and waits that have timed out. Called every 100 ms.
     package func tick() {
-        if isIdle { return }
+        if isIdle {
+            return
+        }
         let now = ClusterClock.monotonicNanoseconds
         let (holders, timedOut) = state.withLock { state in
-            func hasTimedOut(_ waiter: Waiter) -> Bool { now > waiter.deadline }
+            func hasTimedOut(_ waiter: Waiter) -> Bool {
+                now > waiter.deadline
+            }
             var timedOut: [Waiter] = []
             for (key, queue) in state.queues where queue.waiting.contains(where: hasTimedOut) {
                 timedOut += queue.waiting.filter(hasTimedOut)
@@ -150,7 +186,9 @@ package final class UpdateQueue: Sendable {
             }
             return (state.queues.map { (key: $0.key, holder: $0.value.holder, since: $0.value.since) }, timedOut)
         }
-        for waiter in timedOut { waiter.continuation.resume(returning: 0) }
+        for waiter in timedOut {
+            waiter.continuation.resume(returning: 0)
+        }
         for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.updateLockTimeout) {
             release(key, holder.token)
         }
@@ -159,7 +197,9 @@ package final class UpdateQueue: Sendable {
     /// Resumes all waiters without granting them a lock.
     package func stop() {
         let waiting = update { exchange(&$0, with: State(isStopped: true)).queues.values.flatMap(\.waiting) }
-        for waiter in waiting { waiter.continuation.resume(returning: 0) }
+        for waiter in waiting {
+            waiter.continuation.resume(returning: 0)
+        }
     }
 
     private func enqueue(_ key: [UInt8], lock: KeyLock?, createsQueue: Bool, until deadline: Int64) async -> UInt64 {
@@ -167,9 +207,13 @@ package final class UpdateQueue: Sendable {
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
                 guard current != nil || createsQueue, !state.isStopped else { return 0 }
-                if let lock, state.requests[lock.token]?.isAborted == true { return 0 }
+                if let lock, state.requests[lock.token]?.isAborted == true {
+                    return 0
+                }
                 // The transaction may already hold the lock, because it repeats its request if the response was lost.
-                if let lock, current?.token == lock.token { return lock.token }
+                if let lock, current?.token == lock.token {
+                    return lock.token
+                }
                 state.lastUpdateLock += 1
                 let holder = Holder(token: lock?.token ?? state.lastUpdateLock, lock: lock)
                 guard current == nil else {
@@ -177,10 +221,14 @@ package final class UpdateQueue: Sendable {
                     return nil
                 }
                 state.queues[key] = Queue(holder: holder, since: ClusterClock.monotonicNanoseconds)
-                if lock != nil { state.lockCount += 1 }
+                if lock != nil {
+                    state.lockCount += 1
+                }
                 return holder.token
             }
-            if let granted { continuation.resume(returning: granted) }
+            if let granted {
+                continuation.resume(returning: granted)
+            }
         }
     }
 
@@ -195,7 +243,9 @@ package final class UpdateQueue: Sendable {
 
     /// Locks keys in the given order. Returns false if the lock's deadline passes first.
     package func acquire(_ keys: [HashedKey], _ lock: KeyLock) async -> Bool {
-        for key in keys { guard await acquire(key.bytes, lock) else { return false } }
+        for key in keys {
+            guard await acquire(key.bytes, lock) else { return false }
+        }
         return true
     }
 }
@@ -216,11 +266,18 @@ package struct KeyLock: Sendable {
     package var connection: PeerConnection?
 
     /// Returns a random token. Its top bit is set, so it cannot equal the number of an update lock.
-    package static func makeToken() -> UInt64 { .random(in: 1 << 63...UInt64.max) }
+    package static func makeToken() -> UInt64 {
+        .random(in: 1 << 63...UInt64.max)
+    }
 
-    package func hasExpired(at now: Int64) -> Bool { now - deadline > Self.graceNanoseconds || connection?.acceptsRequests == false }
+    package func hasExpired(at now: Int64) -> Bool {
+        now - deadline > Self.graceNanoseconds || connection?.acceptsRequests == false
+    }
 
     package init(token: UInt64, isReadOnly: Bool, deadline: Int64, connection: PeerConnection? = nil) {
-        (self.token, self.isReadOnly, self.deadline, self.connection) = (token, isReadOnly, deadline, connection)
+        self.token = token
+        self.isReadOnly = isReadOnly
+        self.deadline = deadline
+        self.connection = connection
     }
 }

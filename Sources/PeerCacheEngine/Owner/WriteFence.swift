@@ -40,5 +40,7 @@ final class WriteFence: Sendable {
 
     /// Whether a write must be refused. Call this under the store's lock.
     /// - Parameter start: When the attempt began, or zero if the write is never repeated.
-    func rejects(start: Stamp) -> Bool { start.clock != 0 && start.clock <= fence.load(ordering: .relaxed) }
+    func rejects(start: Stamp) -> Bool {
+        start.clock != 0 && start.clock <= fence.load(ordering: .relaxed)
+    }
 }

@@ -23,7 +23,9 @@ package final class LeaseKeeper: Sendable {
     let onChange = Lock<(@Sendable () -> Void)?>(nil)
 
     init(cluster: Cluster, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
-        (self.duration, self.writeDuration, self.isolationTimeout) = (duration, min(writeDuration, duration), isolationTimeout)
+        self.duration = duration
+        self.writeDuration = min(writeDuration, duration)
+        self.isolationTimeout = isolationTimeout
         self.cluster = cluster
         let lease = OwnershipLease(me: cluster.me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
         state = Lock(State(lease: lease))
@@ -64,7 +66,8 @@ package final class LeaseKeeper: Sendable {
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state = State(
-                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout))
+                lease: OwnershipLease(me: me, duration: duration, writeDuration: writeDuration, isolationTimeout: isolationTimeout)
+            )
             publish(state)
         }
     }
@@ -77,7 +80,9 @@ package final class LeaseKeeper: Sendable {
             publish(state)
             return state.lease.generation != before
         }
-        if hasChanged { onChange.withLock(\.self)?() }
+        if hasChanged {
+            onChange.withLock(\.self)?()
+        }
     }
 
     /// Calls `handle` with the changes since the last call. The caller must hold the replicator's lock.
@@ -97,7 +102,9 @@ package final class LeaseKeeper: Sendable {
     }
 
     private func publish(_ state: State) {
-        func milliseconds(_ nanoseconds: Int64) -> UInt64 { state.isPermanent ? .max : UInt64(max(0, nanoseconds / 1_000_000)) }
+        func milliseconds(_ nanoseconds: Int64) -> UInt64 {
+            state.isPermanent ? .max : UInt64(max(0, nanoseconds / 1_000_000))
+        }
         validUntil.store(milliseconds(state.lease.validUntil), ordering: .releasing)
         writableUntil.store(milliseconds(state.lease.writableUntil), ordering: .releasing)
         publishedGeneration.store(state.lease.generation, ordering: .releasing)
@@ -107,8 +114,11 @@ package final class LeaseKeeper: Sendable {
 
     /// Sends renewals until the task is cancelled. It uses an event loop, so that busy application tasks cannot make the lease lapse.
     package func run(on group: any EventLoopGroup) async {
-        if cluster.isObserver { return }
-        let isCancelled = Lock(false), interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
+        if cluster.isObserver {
+            return
+        }
+        let isCancelled = Lock(false)
+        let interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
         // The timer cancels itself, because its event loop may have been shut down by the time that this task is cancelled.
         group.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] timer in
             guard let self, !isCancelled.withLock(\.self) else { return timer.cancel() }
@@ -134,7 +144,8 @@ package final class LeaseKeeper: Sendable {
             voters = lease.voters
         }
         logIsolation(to: cluster.logger)
-        let sentAt = ClusterClock.monotonicNanoseconds, deadline = sentAt &+ duration.nanosecondsSaturating
+        let sentAt = ClusterClock.monotonicNanoseconds
+        let deadline = sentAt &+ duration.nanosecondsSaturating
         for voter in voters {
             guard let connection = cluster.directory.connection(to: voter) else { continue }
             // Bypass the request limit, because reads that wait for a stalled data source could use it up. This is safe because each

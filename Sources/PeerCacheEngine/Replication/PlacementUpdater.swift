@@ -16,11 +16,23 @@ package final class PlacementUpdater: Sendable {
     private let plugins: Plugins
 
     init(
-        cluster: Cluster, caches: CacheRegistry, replicator: Replicator, coherence: NearCoherence, writes: WriteTracking,
-        pendingRemovals: PendingRemovals, lostSlots: LostSlotTracker, plugins: Plugins
+        cluster: Cluster,
+        caches: CacheRegistry,
+        replicator: Replicator,
+        coherence: NearCoherence,
+        writes: WriteTracking,
+        pendingRemovals: PendingRemovals,
+        lostSlots: LostSlotTracker,
+        plugins: Plugins
     ) {
-        (self.cluster, self.caches, self.replicator, self.coherence) = (cluster, caches, replicator, coherence)
-        (self.writes, self.pendingRemovals, self.lostSlots, self.plugins) = (writes, pendingRemovals, lostSlots, plugins)
+        self.cluster = cluster
+        self.caches = caches
+        self.replicator = replicator
+        self.coherence = coherence
+        self.writes = writes
+        self.pendingRemovals = pendingRemovals
+        self.lostSlots = lostSlots
+        self.plugins = plugins
     }
 
     private func placement(of view: MembershipView) -> Placement? {
@@ -38,7 +50,9 @@ package final class PlacementUpdater: Sendable {
             cluster.directory.updateMembers(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
-            if hasChanged { lostSlots.update(view, after: before, now: cluster.milliseconds) }
+            if hasChanged {
+                lostSlots.update(view, after: before, now: cluster.milliseconds)
+            }
             publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
             replicator.lease.update { $0.update(view, now: $1) }
             return hasChanged
@@ -57,8 +71,11 @@ package final class PlacementUpdater: Sendable {
         let isChange = isNew && !cluster.isObserver
         let effects = isChange ? replicator.decide(input(routing)) : []
         // Voting under the old placement must stop before the new one becomes visible.
-        if isChange, isForVoters { plugins.send(.willChangePlacement(routing)) }
-        let old = cluster.routing.placement, new = routing.placement
+        if isChange, isForVoters {
+            plugins.send(.willChangePlacement(routing))
+        }
+        let old = cluster.routing.placement
+        let new = routing.placement
         let moved = isNew ? Slot.all.filter { old.owner(of: $0) != new.owner(of: $0) } : []
         cluster.table.publish(routing)
 
@@ -74,7 +91,9 @@ package final class PlacementUpdater: Sendable {
     private func input(_ routing: Routing) -> ReplicaMachine.Input {
         let caches = caches.all
         var copies = Set(caches.filter { $0.quorumSizes == nil }.map(\.options.copies))
-        if copies.isEmpty { copies = [Self.defaultCopies] }
+        if copies.isEmpty {
+            copies = [Self.defaultCopies]
+        }
         let voters = caches.compactMap { $0.quorumSizes?.copies }.max() ?? 0
         return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voters)
     }
@@ -120,7 +139,9 @@ package final class PlacementUpdater: Sendable {
             var elapsed: Int64 = 0
             await writes.gate.whileClosed {
                 let startedAt = ClusterClock.monotonicNanoseconds
-                if update(view: view) { elapsed = ClusterClock.monotonicNanoseconds - startedAt }
+                if update(view: view) {
+                    elapsed = ClusterClock.monotonicNanoseconds - startedAt
+                }
             }
             try? await ClusterClock.sleep(for: .nanoseconds(min(9 * elapsed, 100_000_000)))
         }
@@ -133,12 +154,18 @@ package final class PlacementUpdater: Sendable {
             let hasJoined = await cluster.changes.wait {
                 !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
             }
-            if hasJoined { replicator.lease.update { $0.join(now: $1) } }
+            if hasJoined {
+                replicator.lease.update { $0.join(now: $1) }
+            }
             return cluster.lifecycle.setJoined(hasJoined)
         }
         while !Task.isCancelled {
-            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) { cluster.lifecycle.setJoined(true) }
-            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) { cluster.lifecycle.setJoined(false) }
+            if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) {
+                cluster.lifecycle.setJoined(true)
+            }
+            if await cluster.changes.wait(for: { cluster.routing.placement.isEmpty }) {
+                cluster.lifecycle.setJoined(false)
+            }
         }
     }
 }

@@ -9,32 +9,48 @@ extension Replicator {
 
     package func send(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
         switch request {
-        case .report(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
-        case .missed(let slots, let placement): await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
-        case .pull(let request, let since, let placement): await pull(request, since: since, placement: placement, other, call: call)
-        case .compare(let buckets): await compare(buckets, other)
-        case .repair(let bucket): await repair(bucket, other)
+        case .report(let slots, let placement):
+            await requestReport(PayloadEncoder.reportRequest(slots), placement, other)
+        case .missed(let slots, let placement):
+            await requestReport(PayloadEncoder.reportRequest(slots, isMissed: true), placement, other)
+        case .pull(let request, let since, let placement):
+            await pull(request, since: since, placement: placement, other, call: call)
+        case .compare(let buckets):
+            await compare(buckets, other)
+        case .repair(let bucket):
+            await repair(bucket, other)
         }
     }
 
     private func requestReport(_ encodedRequest: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Response {
         switch await cluster.call(other, Message(.slotReport(placement: placement), body: encodedRequest), timeout: Self.transferTimeout) {
-        case .body(let report): report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
-        case .notOwner: .placementMismatch
-        default: .none
+        case .body(let report):
+            report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+        case .notOwner:
+            .placementMismatch
+        default:
+            .none
         }
     }
 
     /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
     package func clear(_ cacheName: UnsafeRawBufferPointer, upTo watermark: Stamp) {
-        if cluster.clock.accepts(watermark), let cache = caches[cacheName] { cache.clearLocally(upTo: watermark) }
+        if cluster.clock.accepts(watermark), let cache = caches[cacheName] {
+            cache.clearLocally(upTo: watermark)
+        }
     }
 
     package var slotExchange: SlotExchange {
         let caches = caches.all.map {
             SlotExchange.Cache(
-                index: $0.index, name: $0.nameBytes, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0),
-                quorumSizes: $0.quorumSizes, isReloadable: $0.isReloadable, secret: $0.secret)
+                index: $0.index,
+                name: $0.nameBytes,
+                copies: $0.options.copies,
+                ackedBy: self.caches.lowestAckedBy(of: $0),
+                quorumSizes: $0.quorumSizes,
+                isReloadable: $0.isReloadable,
+                secret: $0.secret
+            )
         }
         let routing = cluster.routing
         return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: cluster.clock.tick()) {
@@ -43,12 +59,20 @@ extension Replicator {
     }
 
     private func pull(
-        _ pull: PullRequest, since: UInt64, placement: UInt64, _ other: PeerID, call: ReplicaMachine.CallID
+        _ pull: PullRequest,
+        since: UInt64,
+        placement: UInt64,
+        _ other: PeerID,
+        call: ReplicaMachine.CallID
     ) async -> ReplicaMachine.Response {
         let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
         let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(pull)), timeout: Self.transferTimeout)
-        if case .rejected(.notHolder) = response { return .noCopy }
-        if case .notOwner = response { return .placementMismatch }
+        if case .rejected(.notHolder) = response {
+            return .noCopy
+        }
+        if case .notOwner = response {
+            return .placementMismatch
+        }
         guard case .body(let batch) = response else { return .none }
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
@@ -65,27 +89,41 @@ extension Replicator {
         merged.forEach(coherence.repaired)
         let (result, isComplete) = await finish(applied, from: other)
         merged.forEach(coherence.repaired)  // Large values have only arrived now.
-        if !merged.isEmpty { for cache in caches.all { cache.startRemovingDerivedValues(of: .all) } }
+        if !merged.isEmpty {
+            for cache in caches.all {
+                cache.startRemovingDerivedValues(of: .all)
+            }
+        }
         return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
     }
 
     /// Fetches the values that were too large for a transfer batch, and then raises the watermarks of their buckets.
     package func finish(_ batch: TransferBatchResult, from other: PeerID) async -> (TransferBatchResult, isComplete: Bool) {
-        var result = batch, isComplete = true
+        var result = batch
+        var isComplete = true
         cluster.counters.add(.bytesPulled, UInt64(result.bytes))
         for deferred in result.deferred {
-            if let bytes = await fetch(deferred, from: other) { result.bytes += bytes } else { isComplete = false }
+            if let bytes = await fetch(deferred, from: other) {
+                result.bytes += bytes
+            } else {
+                isComplete = false
+            }
         }
-        for watermark in result.watermarks { store.raiseWatermark(watermark) }
+        for watermark in result.watermarks {
+            store.raiseWatermark(watermark)
+        }
         return (result, isComplete)
     }
 
     /// Fetches a value that was too large for a transfer batch. If the other peer lacks it, this drops any older local value.
     /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
     private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
-        let (key, stamp, version) = (deferred.key, deferred.stamp, deferred.version)
+        let key = deferred.key
+        let stamp = deferred.stamp
+        let version = deferred.version
         guard let cache = caches.byIndex[key.cache] else { return 0 }
-        let hashedKey = cache.key(key.bytes), hash = hashedKey.hash
+        let hashedKey = cache.key(key.bytes)
+        let hash = hashedKey.hash
         var fetched = UntypedCache.Fetched.unknown
         // Retry, because a request can time out behind many other large values.
         for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
@@ -104,13 +142,20 @@ extension Replicator {
         }
         // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the other peer did not respond,
         // keep the watermark just below the value's stamp, so that the value itself can still be stored later.
-        let watermark = if case .unknown = fetched { stamp.predecessor } else { stamp }
+        let watermark =
+            if case .unknown = fetched {
+                stamp.predecessor
+            } else {
+                stamp
+            }
         store.raiseWatermark(for: cache.id(hash), to: watermark)
         key.bytes.withUnsafeBytes { bytes in
             guard store.wouldAccept(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
             _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
         }
-        if case .unknown = fetched { return nil }
+        if case .unknown = fetched {
+            return nil
+        }
         store.recordFailedTransfer(of: cache.id(hash), now: cluster.clock.tick())
         return 0
     }
@@ -119,12 +164,15 @@ extension Replicator {
     /// - Returns: `nil` if `body` skipped a slot for which this peer is a voter. The comparison must then be repeated. Other skipped slots
     ///   are repaired by transfers, but transfers do not include strict caches.
     func comparing<Result>(_ body: (_ isComparable: (Slot) -> Bool) -> Result) -> Result? {
-        let votes = caches.all.compactMap(\.votes), digest = cluster.routing.digest
+        let votes = caches.all.compactMap(\.votes)
+        let digest = cluster.routing.digest
         var hasSkippedVote = false
         let result = body { slot in
             let isVoting = votes.contains { $0.contains(slot, placement: digest) }
             let isComparable = self.state.withLock { $0.machine.isComparable(slot, isVoting: isVoting) }
-            if isVoting, !isComparable { hasSkippedVote = true }
+            if isVoting, !isComparable {
+                hasSkippedVote = true
+            }
             return isComparable
         }
         return hasSkippedVote ? nil : result
@@ -132,7 +180,9 @@ extension Replicator {
 
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Response {
         guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
-        if summaries.isEmpty { return .differ([]) }
+        if summaries.isEmpty {
+            return .differ([])
+        }
         // Skip a stalled connection. Comparison requests would fill its queue and leave no room for the application's requests.
         guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
         let message = Message(.compare, body: PayloadEncoder.compare(summaries))

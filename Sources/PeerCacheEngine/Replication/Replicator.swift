@@ -37,19 +37,31 @@ package final class Replicator: Sendable {
     package let coherence: NearCoherence
 
     init(
-        cluster: Cluster, store: ByteStore, caches: CacheRegistry, lease: LeaseKeeper, coherence: NearCoherence,
+        cluster: Cluster,
+        store: ByteStore,
+        caches: CacheRegistry,
+        lease: LeaseKeeper,
+        coherence: NearCoherence,
         configuration: ReplicaConfiguration
     ) {
-        (self.cluster, self.store, self.caches, self.lease, self.coherence) = (cluster, store, caches, lease, coherence)
+        self.cluster = cluster
+        self.store = store
+        self.caches = caches
+        self.lease = lease
+        self.coherence = coherence
         state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
         lease.onChange.withLock { $0 = { [weak self] in self?.wake() } }
     }
 
     /// Returns the slot's availability without locking. This ignores the ownership lease, so requests use ``isServing(_:)`` instead.
-    package func availability(of slot: Slot) -> SlotAvailability { SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable }
+    package func availability(of slot: Slot) -> SlotAvailability {
+        SlotAvailability(rawValue: availabilities[slot]) ?? .unavailable
+    }
 
     /// Whether this peer has a copy of the slot for its primary-backup caches. Takes no lock.
-    func hasReplica(_ slot: Slot) -> Bool { replicaFlags[slot] != 0 }
+    func hasReplica(_ slot: Slot) -> Bool {
+        replicaFlags[slot] != 0
+    }
 
     /// The number of slots in three states. An `unsettled` slot is waiting for a transfer. An `owed` slot is being kept for its new owner.
     /// A `dirty` slot has a write that a replica missed.
@@ -74,9 +86,13 @@ package final class Replicator: Sendable {
 
     // MARK: Inputs from event loops
 
-    func missed(_ hash: UInt64, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].insert(Slot(hash: hash)) } }
+    func missed(_ hash: UInt64, by replica: PeerID) {
+        inbox.withLock { $0.misses[replica, default: SlotSet()].insert(Slot(hash: hash)) }
+    }
 
-    func missed(_ slots: SlotSet, by replica: PeerID) { inbox.withLock { $0.misses[replica, default: SlotSet()].formUnion(slots) } }
+    func missed(_ slots: SlotSet, by replica: PeerID) {
+        inbox.withLock { $0.misses[replica, default: SlotSet()].formUnion(slots) }
+    }
 
     /// Moves a slot that is being taken over to the front of the transfer queue, because a request is waiting for it.
     func prioritize(_ slot: Slot) {
@@ -92,14 +108,18 @@ package final class Replicator: Sendable {
 
     private func markMisses(_ state: inout State) {
         for (replica, slots) in inbox.withLock({ exchange(&$0.misses, with: [:]) }) {
-            for slot in slots.slots { state.machine.markDirty(slot, at: replica) }
+            for slot in slots.slots {
+                state.machine.markDirty(slot, at: replica)
+            }
         }
     }
 
     // MARK: Inputs
 
     /// Handles an input. By the time this returns, the store and the slots' availability have been updated.
-    package func handle(_ input: ReplicaMachine.Input) { send(decide(input)) }
+    package func handle(_ input: ReplicaMachine.Input) {
+        send(decide(input))
+    }
 
     /// Like ``handle(_:)``, but returns the effects for the caller to pass to ``send(_:)``.
     func decide(_ input: ReplicaMachine.Input) -> [ReplicaMachine.Effect] {
@@ -145,7 +165,9 @@ package final class Replicator: Sendable {
             inbox.isWakeUpScheduled = false
             return (exchange(&inbox.failedCalls, with: []), exchange(&inbox.demanded, with: SlotSet()))
         }
-        for id in failedCalls { handle(.answered(id, .none)) }
+        for id in failedCalls {
+            handle(.answered(id, .none))
+        }
         handle(demanded.isEmpty ? .tick : .demand(demanded))
     }
 
@@ -172,7 +194,9 @@ package final class Replicator: Sendable {
     }
 
     private func apply(_ effects: [ReplicaMachine.Effect], _ state: State) {
-        if effects.isEmpty { return }
+        if effects.isEmpty {
+            return
+        }
         let caches = caches.all.filter { $0.quorumSizes == nil }.map {
             (index: $0.index, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
         }
@@ -187,18 +211,27 @@ package final class Replicator: Sendable {
                 replicaFlags[slot] = 1
                 store.apply(change, to: slot, caches: caches)
             case .publish(let slot, let availability):
-                if availability != .owner, self.availability(of: slot) == .owner { lostSlots.append(slot) }
+                if availability != .owner, self.availability(of: slot) == .owner {
+                    lostSlots.append(slot)
+                }
                 availabilities[slot] = availability.rawValue
-            case .call, .synchronize: break
+            case .call, .synchronize:
+                break
             }
         }
-        if !lostSlots.isEmpty { coherence.stoppedServing(lostSlots) }
+        if !lostSlots.isEmpty {
+            coherence.stoppedServing(lostSlots)
+        }
     }
 
     /// Discards the given caches' entries from a slot. If no primary-backup or strict cache needs the slot, frees the whole slot.
     package func discard(_ slot: Slot, _ state: State, of droppedCaches: [CacheIndex]) {
-        guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else { return store.release(slot) }
-        if !droppedCaches.isEmpty { store.release(slot) { droppedCaches.contains($0) } }
+        guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
+            return store.release(slot)
+        }
+        if !droppedCaches.isEmpty {
+            store.release(slot) { droppedCaches.contains($0) }
+        }
     }
 
     package func send(_ effects: [ReplicaMachine.Effect]) {
@@ -206,33 +239,46 @@ package final class Replicator: Sendable {
             switch effect {
             case .call(let id, let request, let other):
                 let task = cluster.tasks.start { self.handle(.answered(id, await self.send(request, of: other, call: id))) }
-                if task == nil { inbox.withLock { $0.failedCalls.append(id) } }
-            case .synchronize(let other): cluster.synchronize(with: other)
-            case .store, .publish: break
+                if task == nil {
+                    inbox.withLock { $0.failedCalls.append(id) }
+                }
+            case .synchronize(let other):
+                cluster.synchronize(with: other)
+            case .store, .publish:
+                break
             }
         }
     }
 
     // MARK: Serving keys
 
-    func access(to hash: UInt64) -> SlotAccess { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.isHeld) }
+    func access(to hash: UInt64) -> SlotAccess {
+        SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.isHeld)
+    }
 
     /// Whether this peer owns the key's slot, has all of the slot's data, and holds the ownership lease.
-    package func isServing(_ hash: UInt64) -> Bool { access(to: hash).isServing }
+    package func isServing(_ hash: UInt64) -> Bool {
+        access(to: hash).isServing
+    }
 
     /// Like ``isServing(_:)``, but checks the shorter lease duration that applies to writes.
-    func acceptsWrites(_ hash: UInt64) -> Bool { SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing }
+    func acceptsWrites(_ hash: UInt64) -> Bool {
+        SlotAccess(availability(of: Slot(hash: hash)), holdsLease: lease.allowsWrites).isServing
+    }
 
     /// Like ``isServing(_:)``. If this peer is still taking over the slot, this prioritizes its transfer, so that a retry can succeed.
     package func admitRequest(for hash: UInt64, _ routing: Routing) -> Bool {
         let admission = access(to: hash).admit(isOwner: routing.isOwned(hash))
-        if admission == .takingOver { prioritize(Slot(hash: hash)) }
+        if admission == .takingOver {
+            prioritize(Slot(hash: hash))
+        }
         return admission == .admitted
     }
 
     /// Reports recently read keys to the replicas. A report that cannot be sent is dropped, because hot keys appear in the next report too.
     func sendRecentReads() {
-        let routing = cluster.routing, caches = caches.byIndex
+        let routing = cluster.routing
+        let caches = caches.byIndex
         for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {
             guard let cache = caches[notice.cache], let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled
             else { continue }
@@ -247,7 +293,9 @@ package final class SlotBytes: @unchecked Sendable {  // unchecked: the pointer 
 
     package init(_ first: UInt8) {
         bytes = .allocate(capacity: Slot.count)
-        for index in 0..<Slot.count { (bytes + index).initialize(to: Atomic(first)) }
+        for index in 0..<Slot.count {
+            (bytes + index).initialize(to: Atomic(first))
+        }
     }
 
     deinit {

@@ -15,16 +15,19 @@ package final class RemoteCallers: Sendable {
         let cache: UntypedCache
         var waiter: WaiterID
     }
+
     private struct LeaseID: Hashable {
         let cache: CacheIndex
         let number: UInt64
     }
+
     /// A load lease that a remote caller holds.
     private struct Lease {
         let cache: UntypedCache
         /// The ID of the request for which the lease was granted.
         let request: UInt64
     }
+
     /// The outstanding work of one connection.
     private struct Caller {
         var taskCount = 0
@@ -47,9 +50,12 @@ package final class RemoteCallers: Sendable {
         mutating func removeWaiter(_ request: UInt64, _ ticket: UInt64) {
             waiterCount -= 1
             loads[request]?[ticket] = nil
-            if loads[request]?.isEmpty == true { loads[request] = nil }
+            if loads[request]?.isEmpty == true {
+                loads[request] = nil
+            }
         }
     }
+
     /// The work of each connection. The key is the connection object, because connection IDs are reused when the peer's ID changes.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
     /// The caches that have already caused a warning because they are unknown or incompatible. Each is stored as a hash of its name.
@@ -61,7 +67,10 @@ package final class RemoteCallers: Sendable {
     /// Runs the `getMany` requests that wait for loads. They have a separate task limit, so that they cannot use up the tasks for writes.
     let batchTasks = TaskOwner(countMax: 16_384)
 
-    init(cluster: Cluster, caches: CacheRegistry) { (self.cluster, self.caches) = (cluster, caches) }
+    init(cluster: Cluster, caches: CacheRegistry) {
+        self.cluster = cluster
+        self.caches = caches
+    }
 
     /// Finds the cache that a message refers to. If the request cannot be served, this rejects it and returns `nil`.
     /// - Parameter isForOwner: Whether only the owner of a key may serve the request.
@@ -88,7 +97,9 @@ package final class RemoteCallers: Sendable {
     package func cancelled(requestID: UInt64, on connection: PeerConnection) {
         let (loads, leases) = callers.withLock { callers in
             let leases = callers[ObjectIdentifier(connection)]?.leases.filter { $0.value.request == requestID } ?? [:]
-            for lease in leases.keys { callers[ObjectIdentifier(connection)]?.leases[lease] = nil }
+            for lease in leases.keys {
+                callers[ObjectIdentifier(connection)]?.leases[lease] = nil
+            }
             return (callers[ObjectIdentifier(connection)]?.loads.removeValue(forKey: requestID), leases)
         }
         abandon(loads)
@@ -97,12 +108,18 @@ package final class RemoteCallers: Sendable {
 
     /// Starts tracking a connection. No other method adds to `callers`, so a request that runs after ``closed(_:)`` cannot leak an entry.
     func opened(_ connection: PeerConnection) {
-        callers.withLock { if $0[ObjectIdentifier(connection)] == nil { $0[ObjectIdentifier(connection)] = Caller() } }
+        callers.withLock {
+            if $0[ObjectIdentifier(connection)] == nil {
+                $0[ObjectIdentifier(connection)] = Caller()
+            }
+        }
     }
 
     package func closed(_ connection: PeerConnection) {
         let caller = callers.withLock { $0.removeValue(forKey: ObjectIdentifier(connection)) }
-        for (_, loads) in caller?.loads.sorted(by: { $0.key < $1.key }) ?? [] { abandon(loads) }
+        for (_, loads) in caller?.loads.sorted(by: { $0.key < $1.key }) ?? [] {
+            abandon(loads)
+        }
         abandon(caller?.leases ?? [:])
     }
 
@@ -110,7 +127,11 @@ package final class RemoteCallers: Sendable {
 
     /// Joins a load on behalf of a remote caller. `known` is the latest stamp that the caller knows for the key.
     package func joinLoad(
-        _ key: HashedKey, of cache: UntypedCache, known: Stamp = .zero, for reply: Reply, callerCanLoad: Bool = false,
+        _ key: HashedKey,
+        of cache: UntypedCache,
+        known: Stamp = .zero,
+        for reply: Reply,
+        callerCanLoad: Bool = false,
         _ completion: @escaping SingleFlight.Waiter
     ) {
         trackLoad(of: cache, for: reply, completion: completion) { waiter in
@@ -121,11 +142,16 @@ package final class RemoteCallers: Sendable {
     /// Tracks a remote caller's wait for a load, and the lease that the caller may be granted.
     /// - Parameter join: Registers the waiter and returns its ID.
     func trackLoad(
-        of cache: UntypedCache, for reply: Reply, completion: @escaping SingleFlight.Waiter,
+        of cache: UntypedCache,
+        for reply: Reply,
+        completion: @escaping SingleFlight.Waiter,
         join: (@escaping SingleFlight.Waiter) -> WaiterID
     ) {
-        let connection = ObjectIdentifier(reply.connection), request = reply.id
-        guard let ticket = addWaiter(cache, for: reply) else { return completion(.refused) }
+        let connection = ObjectIdentifier(reply.connection)
+        let request = reply.id
+        guard let ticket = addWaiter(cache, for: reply) else {
+            return completion(.refused)
+        }
         let waiter = join { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
@@ -136,7 +162,9 @@ package final class RemoteCallers: Sendable {
                 return isRegistered
             }
             // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
-            if !isRegistered, case .lease(let lease) = result { return cache.loads.abandon(lease.number) }
+            if !isRegistered, case .lease(let lease) = result {
+                return cache.loads.abandon(lease.number)
+            }
             completion(result)
         }
         let isRegistered = callers.withLock { callers in
@@ -145,7 +173,9 @@ package final class RemoteCallers: Sendable {
             return true
         }
         // The request was completed or cancelled before the waiter's ID could be recorded.
-        if !isRegistered { cache.loads.abandon(waiter, releasesLease: false) }
+        if !isRegistered {
+            cache.loads.abandon(waiter, releasesLease: false)
+        }
     }
 
     /// Registers a request whose loads will run in a task. Returns a ticket, or `nil` if too many keys are waiting. Call this on the
@@ -164,11 +194,15 @@ package final class RemoteCallers: Sendable {
     }
 
     private func abandon(_ loads: [UInt64: Load]?) {
-        for (_, load) in loads?.sorted(by: { $0.key < $1.key }) ?? [] { load.cache.loads.abandon(load.waiter) }
+        for (_, load) in loads?.sorted(by: { $0.key < $1.key }) ?? [] {
+            load.cache.loads.abandon(load.waiter)
+        }
     }
 
     private func abandon(_ leases: [LeaseID: Lease]) {
-        for (id, lease) in leases.sorted(by: { $0.key.number < $1.key.number }) { lease.cache.loads.abandon(id.number) }
+        for (id, lease) in leases.sorted(by: { $0.key.number < $1.key.number }) {
+            lease.cache.loads.abandon(id.number)
+        }
     }
 
     /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
@@ -189,7 +223,8 @@ package final class RemoteCallers: Sendable {
             metadata: [
                 LogKey.cache.rawValue: "\(String(decoding: request.cache, as: UTF8.self))", LogKey.peer.rawValue: "\(connection.peer)",
                 LogKey.address.rawValue: "\(connection.record.address)",
-            ])
+            ]
+        )
     }
 
     /// Starts a task to serve a request that may have to wait, or rejects the request if too many are already waiting.
@@ -232,7 +267,9 @@ package final class RemoteCallers: Sendable {
             body()
             self.callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
         }
-        if started != nil { return }
+        if started != nil {
+            return
+        }
         callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
         body()
     }

@@ -10,26 +10,37 @@ struct RemovalServer: Sendable {
     private static let recordsOnEventLoopMax = 64
 
     func clear(_ message: IncomingMessage, upTo stamp: Stamp, _ scope: RemovalScope) {
-        let reply = message.reply, cache = caches[message.cache]
-        guard cluster.clock.accepts(stamp) else { return reply.reject(.clockSkew) }
+        let reply = message.reply
+        let cache = caches[message.cache]
+        guard cluster.clock.accepts(stamp) else {
+            return reply.reject(.clockSkew)
+        }
         if let cache {
             cache.clearLocally(upTo: stamp)
             relay(tags: nil, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
-        guard case .ok = response, let cache, let store = cache.backingStore else { return reply.send(response) }
+        guard case .ok = response, let cache, let store = cache.backingStore else {
+            return reply.send(response)
+        }
         store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
     }
 
     func removeTags(_ message: IncomingMessage, _ scope: RemovalScope) {
         let reply = message.reply
-        guard let removals = try? WireTagRemovals(message.body) else { return reply.reject(.malformed) }
+        guard let removals = try? WireTagRemovals(message.body) else {
+            return reply.reject(.malformed)
+        }
         let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
-        guard cluster.clock.accepts(latest) else { return reply.reject(.clockSkew) }
+        guard cluster.clock.accepts(latest) else {
+            return reply.reject(.clockSkew)
+        }
         let cache = caches[message.cache]
         // A request without recipients was forwarded by another peer. Apply it synchronously, so that it precedes later messages.
         guard !removals.recipients.isEmpty else {
-            if let cache { applyForwarded(removals.records, to: cache) }
+            if let cache {
+                applyForwarded(removals.records, to: cache)
+            }
             return reply.send(.ok)
         }
         let apply = { @Sendable [self] in
@@ -40,7 +51,11 @@ struct RemovalServer: Sendable {
             }
             reply.send(acknowledgement(under: scope.placement))
         }
-        if removals.records.count > Self.recordsOnEventLoopMax { callers.offload(reply.connection, apply) } else { apply() }
+        if removals.records.count > Self.recordsOnEventLoopMax {
+            callers.offload(reply.connection, apply)
+        } else {
+            apply()
+        }
     }
 
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
@@ -48,7 +63,9 @@ struct RemovalServer: Sendable {
         guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
         store.removeAllTaggedValues(in: cache.index, through: missed.clock)
         cache.near.markPossiblyStale(cache: cache.index.value)
-        if cache.renewsNearEntries { cache.coherence.invalidateAll() }
+        if cache.renewsNearEntries {
+            cache.coherence.invalidateAll()
+        }
     }
 
     /// Propagates a removal to other regions if the caller is an observer peer. Observers do not connect to other regions themselves.
@@ -56,9 +73,13 @@ struct RemovalServer: Sendable {
     /// If the removal came from another region, this removes the derived values instead. Every member does that, because only the last
     /// member to apply the removal is sure to start after all old inputs are gone.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
-        if scope.isFromRegion { return cache.startRemovingDerivedValues(of: tags.map { .tags($0) } ?? .all) }
+        if scope.isFromRegion {
+            return cache.startRemovingDerivedValues(of: tags.map { .tags($0) } ?? .all)
+        }
         guard reply.connection.role == .observer else { return }
-        for observer in cache.observers { observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true) }
+        for observer in cache.observers {
+            observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true)
+        }
     }
 
     /// Returns `ok` if this peer has the same placement as the caller, and `notOwner` otherwise. See ``ClusterRemoval``.

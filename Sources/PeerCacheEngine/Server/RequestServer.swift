@@ -14,39 +14,78 @@ final class RequestServer: MessageHandler {
     let plugins: Plugins
 
     init(
-        cluster: Cluster, caches: CacheRegistry, callers: RemoteCallers, replicator: Replicator, replication: ReplicationTracker,
-        coherence: NearCoherence, nearRenewals: NearRenewalServer, removals: RemovalServer, plugins: Plugins
+        cluster: Cluster,
+        caches: CacheRegistry,
+        callers: RemoteCallers,
+        replicator: Replicator,
+        replication: ReplicationTracker,
+        coherence: NearCoherence,
+        nearRenewals: NearRenewalServer,
+        removals: RemovalServer,
+        plugins: Plugins
     ) {
-        (self.cluster, self.caches, self.callers, self.replicator) = (cluster, caches, callers, replicator)
-        (self.replication, self.coherence, self.removals, self.plugins) = (replication, coherence, removals, plugins)
+        self.cluster = cluster
+        self.caches = caches
+        self.callers = callers
+        self.replicator = replicator
+        self.replication = replication
+        self.coherence = coherence
+        self.removals = removals
+        self.plugins = plugins
         self.nearRenewals = nearRenewals
     }
 
     func handle(_ message: IncomingMessage) {
         let reply = message.reply
-        func request(isForOwner: Bool) -> CacheRequest? { callers.accept(message, isForOwner: isForOwner) }
+        func request(isForOwner: Bool) -> CacheRequest? {
+            callers.accept(message, isForOwner: isForOwner)
+        }
         switch message.request {
         case .get, .getMany, .getReplacement, .refresh, .reload, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet,
             .releaseUpdateLock:
             // Passing `Self.serve` directly would allocate a closure for every request.
-            if let request = request(isForOwner: true), !request.deferIfLocked(then: { RequestServer.serve($0) }) { Self.serve(request) }
-        case .getFromReplica, .fetch: if let request = request(isForOwner: false) { Self.serve(request) }
-        case .replicate(let stamp): if let request = request(isForOwner: false) { request.cache.owner.applyAsReplica(request, stamp) }
-        case .endLease(let lease, let replaced, let outcome): request(isForOwner: false)?.endLease(lease, replacing: replaced, outcome)
-        case .inspect: if let request = request(isForOwner: false) { reply.send(.inspected(request.cache.inspect(request.key))) }
-        case .listKeys(let placement): request(isForOwner: true)?.listKeys(under: placement)
-        case .clear(let stamp, let scope): removals.clear(message, upTo: stamp, scope)
-        case .removeTags(let scope): removals.removeTags(message, scope)
-        case .slotReport, .pull, .compare: replicator.serve(message, callers)
-        case .readClock: reply.send(.clock(replicatedThrough: replication.replicatedThrough))
+            if let request = request(isForOwner: true), !request.deferIfLocked(then: { RequestServer.serve($0) }) {
+                Self.serve(request)
+            }
+        case .getFromReplica, .fetch:
+            if let request = request(isForOwner: false) {
+                Self.serve(request)
+            }
+        case .replicate(let stamp):
+            if let request = request(isForOwner: false) {
+                request.cache.owner.applyAsReplica(request, stamp)
+            }
+        case .endLease(let lease, let replaced, let outcome):
+            request(isForOwner: false)?.endLease(lease, replacing: replaced, outcome)
+        case .inspect:
+            if let request = request(isForOwner: false) {
+                reply.send(.inspected(request.cache.inspect(request.key)))
+            }
+        case .listKeys(let placement):
+            request(isForOwner: true)?.listKeys(under: placement)
+        case .clear(let stamp, let scope):
+            removals.clear(message, upTo: stamp, scope)
+        case .removeTags(let scope):
+            removals.removeTags(message, scope)
+        case .slotReport, .pull, .compare:
+            replicator.serve(message, callers)
+        case .readClock:
+            reply.send(.clock(replicatedThrough: replication.replicatedThrough))
         case .renewLease:
-            let routing = cluster.routing, isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
+            let routing = cluster.routing
+            let isGranted = OwnershipLease.grantsRenewal(to: routing.view?.member(reply.connection.peer))
             reply.send(isGranted ? .ok : .notOwner(placement: routing.digest))
-        case .renewNear: nearRenewals.serve(message)
+        case .renewNear:
+            nearRenewals.serve(message)
         case .reportReads:
-            if let cache = caches[message.cache] { cache.store.noteReads(message.body, in: cache.index) }
+            if let cache = caches[message.cache] {
+                cache.store.noteReads(message.body, in: cache.index)
+            }
             reply.send(.ok)
-        default: if !plugins.all.contains(where: { $0.handleRequest(message) }) { reply.reject(.unsupported) }
+        default:
+            if !plugins.all.contains(where: { $0.handleRequest(message) }) {
+                reply.reject(.unsupported)
+            }
         }
     }
 
@@ -54,32 +93,51 @@ final class RequestServer: MessageHandler {
         let owner = request.cache.owner
         switch request.message.request {
         // A strict cache can receive this request during a deploy, from a peer on which the cache is still primary-backup.
-        case .removeOlder(let stamp): owner.serveRemoval(request, olderThan: stamp)
-        case .getReplacement(let stamp, let loader): request.serveReplacement(of: stamp, loadedBy: loader)
-        case .reload(let stamp, let callerCanLoad): request.serveReload(replacing: stamp, callerCanLoad: callerCanLoad)
-        case _ where request.cache.votes != nil: request.cache.votes?.serve(request)
-        case .get(let loader, _, let usesNear): owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
-        case .getMany(let usesNear): owner.serveGetMany(request, usesNear: usesNear)
-        case .getFromReplica(let allowsExpired): owner.serveAsReplica(request, allowsExpired: allowsExpired)
+        case .removeOlder(let stamp):
+            owner.serveRemoval(request, olderThan: stamp)
+        case .getReplacement(let stamp, let loader):
+            request.serveReplacement(of: stamp, loadedBy: loader)
+        case .reload(let stamp, let callerCanLoad):
+            request.serveReload(replacing: stamp, callerCanLoad: callerCanLoad)
+        case _ where request.cache.votes != nil:
+            request.cache.votes?.serve(request)
+        case .get(let loader, _, let usesNear):
+            owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
+        case .getMany(let usesNear):
+            owner.serveGetMany(request, usesNear: usesNear)
+        case .getFromReplica(let allowsExpired):
+            owner.serveAsReplica(request, allowsExpired: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
             request.cache.counters.add(.served)
-            if !request.respondWithStoredValue(orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) { request.respondWithMiss() }
-        case .write(let start, let fence, let usesNear): owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
+            if !request.respondWithStoredValue(orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) {
+                request.respondWithMiss()
+            }
+        case .write(let start, let fence, let usesNear):
+            owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
             owner.serveWriteMany(request, start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
         case .readForUpdate(let isReadOnly, let wantsLock):
             owner.serveReadForUpdate(request, isReadOnly: isReadOnly, wantsUpdateLock: wantsLock)
         case .compareAndSet(_, let expected, let lockToken, let preserved):
             owner.serveCompareAndSet(
-                request, after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken), preserving: preserved)
-        case .releaseUpdateLock(let lockToken): request.cache.updateQueue.release(request.key.bytes, lockToken)
-        default: request.reply.reject(.incompatible)
+                request,
+                after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken),
+                preserving: preserved
+            )
+        case .releaseUpdateLock(let lockToken):
+            request.cache.updateQueue.release(request.key.bytes, lockToken)
+        default:
+            request.reply.reject(.incompatible)
         }
     }
 
-    func cancelled(requestID: UInt64, on connection: PeerConnection) { callers.cancelled(requestID: requestID, on: connection) }
+    func cancelled(requestID: UInt64, on connection: PeerConnection) {
+        callers.cancelled(requestID: requestID, on: connection)
+    }
 
-    func invalidated(_ invalidation: WireInvalidation, by other: PeerID) { coherence.received(invalidation, from: other) }
+    func invalidated(_ invalidation: WireInvalidation, by other: PeerID) {
+        coherence.received(invalidation, from: other)
+    }
 
     func opened(_ connection: PeerConnection) {
         callers.opened(connection)

@@ -27,13 +27,19 @@ package struct BulkInvalidationLog: Sendable {
     private var latestLoss: UInt64 = 0
 
     /// - Parameter position: Must exceed all positions of an earlier process with the same peer ID, so a clock reading is a good choice.
-    package init(position: UInt64) { self.position = position }
+    package init(position: UInt64) {
+        self.position = position
+    }
 
     package mutating func recordLoss(of slots: [Slot]) {
-        if lossPositions.isEmpty { lossPositions = Array(repeating: 0, count: Slot.count) }
+        if lossPositions.isEmpty {
+            lossPositions = Array(repeating: 0, count: Slot.count)
+        }
         position += 1
         latestLoss = position
-        for slot in slots { lossPositions[slot.index] = position }
+        for slot in slots {
+            lossPositions[slot.index] = position
+        }
     }
 
     package mutating func recordClear(of cache: [UInt8], through clock: UInt64) {
@@ -45,7 +51,9 @@ package struct BulkInvalidationLog: Sendable {
     package mutating func recordRemovals(_ records: [TagRemovalRecord], in cache: [UInt8]) {
         let index = index(of: cache)
         for record in records {
-            if tagCount == Self.tagsMax { discardTags(through: position - UInt64(Self.tagsMax / 2)) }
+            if tagCount == Self.tagsMax {
+                discardTags(through: position - UInt64(Self.tagsMax / 2))
+            }
             position += 1
             tagCount += 1
             caches[index].tags.append((position, record))
@@ -53,17 +61,23 @@ package struct BulkInvalidationLog: Sendable {
     }
 
     /// Forgets the clock readings of all removals. Call this if the clock has moved backwards, or they would remove new values.
-    package mutating func discardRemovals() { (caches, tagCount) = ([], 0) }
+    package mutating func discardRemovals() {
+        caches = []
+        tagCount = 0
+    }
 
     /// Returns a confirmation that lists all events after `start`.
     /// - Parameter number: The number of the last invalidation that was sent to the reader.
     package func confirmation(after start: UInt64, number: UInt64) -> NearConfirmation {
         var confirmation = NearConfirmation(number: number, position: position)
         guard start < position else { return confirmation }
-        if latestLoss > start { confirmation.lostSlots = SlotSet(Slot.all.lazy.filter { lossPositions[$0.index] > start }) }
+        if latestLoss > start {
+            confirmation.lostSlots = SlotSet(Slot.all.lazy.filter { lossPositions[$0.index] > start })
+        }
         for cache in caches {
             let tags = cache.tags.reversed().prefix { $0.position > start }.map(\.record)
-            let clearedThrough = cache.clear.position > start ? cache.clear.clock : 0, isIncomplete = cache.discardedThrough > start
+            let clearedThrough = cache.clear.position > start ? cache.clear.clock : 0
+            let isIncomplete = cache.discardedThrough > start
             guard clearedThrough > 0 || !tags.isEmpty || isIncomplete else { continue }
             confirmation.removals.append(.init(cache: cache.name, clearedThrough: clearedThrough, tags: tags, isIncomplete: isIncomplete))
         }
@@ -71,7 +85,9 @@ package struct BulkInvalidationLog: Sendable {
     }
 
     private mutating func index(of name: [UInt8]) -> Int {
-        if let index = caches.firstIndex(where: { $0.name == name }) { return index }
+        if let index = caches.firstIndex(where: { $0.name == name }) {
+            return index
+        }
         caches.append(Cache(name: name))
         return caches.count - 1
     }

@@ -18,6 +18,7 @@ package struct CallerJournal: Sendable {
         /// The number of bytes that the entry counts against the journal's limit.
         var cost: Int { key.count + 64 }
     }
+
     private var byOwner: [PeerID: [Entry]] = [:]
     package private(set) var count = 0
     private var cost = 0
@@ -32,11 +33,15 @@ package struct CallerJournal: Sendable {
 
     /// Whether a cache needs the journal. It does if writes can return before all replicas have them, because a replica that missed a write
     /// may become the owner.
-    package static func isNeeded(ackedBy: Int, copies: Int) -> Bool { ackedBy < copies }
+    package static func isNeeded(ackedBy: Int, copies: Int) -> Bool {
+        ackedBy < copies
+    }
 
     /// Whether the caller can forget a replayed entry after the owner acknowledges it. If the caller is a member without an ownership
     /// lease, it and the owner may both be cut off from the majority. The caller must then replay the entry to the next owner too.
-    package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool { isObserver || holdsLease }
+    package static func isReplayFinal(isObserver: Bool, holdsLease: Bool) -> Bool {
+        isObserver || holdsLease
+    }
 
     /// Returns the owners that have entries, in ID order. If `last` is given, the list starts after that ID and wraps around.
     package func owners(after last: PeerID?) -> [PeerID] {
@@ -62,7 +67,9 @@ package struct CallerJournal: Sendable {
     /// Removes the entries that `owner` has replicated, up to the given clock reading. This is linear in the owner's number of entries.
     package mutating func removeReplicated(through clock: UInt64, by owner: PeerID) {
         guard let entries = take(of: owner) else { return }
-        for entry in entries where entry.stamp.clock > clock { _ = record(entry, at: owner) }
+        for entry in entries where entry.stamp.clock > clock {
+            _ = record(entry, at: owner)
+        }
     }
 
     /// Removes and returns the entries to replay. Normally these are the entries of owners that have left. If this peer's ownership lease

@@ -6,14 +6,19 @@ package struct InvalidationSequence: Sendable {
     package init() {}
 
     /// Records an invalidation. Returns `false` if an earlier one is missing.
-    package mutating func recordInvalidation(_ number: UInt64) -> Bool { advance(to: number) <= 1 }
+    package mutating func recordInvalidation(_ number: UInt64) -> Bool {
+        advance(to: number) <= 1
+    }
 
     /// Records a response. `number` is the last invalidation sent before the response. Returns `false` if an invalidation is missing.
-    package mutating func recordResponse(_ number: UInt64) -> Bool { advance(to: number) == 0 }
+    package mutating func recordResponse(_ number: UInt64) -> Bool {
+        advance(to: number) == 0
+    }
 
     /// Raises `last` to `number` and returns the increase. A lower number is ignored, because it only means that a message was delayed.
     private mutating func advance(to number: UInt64) -> UInt64 {
-        let previous = last ?? number, highest = max(previous, number)
+        let previous = last ?? number
+        let highest = max(previous, number)
         last = highest
         return highest - previous
     }

@@ -19,7 +19,8 @@ package struct NearLease: Sendable {
     private var sentAt: UInt64?
     private var isWaiting = false
     private var reads: [NearRenewal.Reads] = []
-    private var readCount = 0, keyBytes = 0
+    private var readCount = 0
+    private var keyBytes = 0
 
     package init() {}
 
@@ -31,7 +32,9 @@ package struct NearLease: Sendable {
         activeUntil = min(max(activeUntil, now) + Self.creditPerRead, now + Self.creditMax)
         guard !isFull else { return }
         let index = reads.firstIndex { $0.cache == cache } ?? reads.count
-        if index == reads.count { reads.append(NearRenewal.Reads(cache: cache)) }
+        if index == reads.count {
+            reads.append(NearRenewal.Reads(cache: cache))
+        }
         WireKeys.append(key, to: &reads[index].keys)
         reads[index].clocks.append(clock)
         readCount += 1
@@ -42,7 +45,13 @@ package struct NearLease: Sendable {
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: UInt64, interval: UInt64) -> NearRenewal? {
         guard !isWaiting, now < activeUntil, isFull || sentAt.map({ now >= $0 + interval }) ?? true else { return nil }
-        defer { (isWaiting, sentAt, reads, readCount, keyBytes) = (true, now, [], 0, 0) }
+        defer {
+            isWaiting = true
+            sentAt = now
+            reads = []
+            readCount = 0
+            keyBytes = 0
+        }
         return NearRenewal(position: position, reads: reads)
     }
 
@@ -56,8 +65,11 @@ package struct NearLease: Sendable {
         guard isWaiting, let sentAt else { return }
         isWaiting = false
         switch outcome {
-        case .confirmed(let position): (confirmedAt, self.position) = (sentAt, position)
-        case .failed: break
+        case .confirmed(let position):
+            confirmedAt = sentAt
+            self.position = position
+        case .failed:
+            break
         }
     }
 }

@@ -21,31 +21,47 @@ package struct RemovalRounds: Sendable {
     private var acknowledged: Set<PeerID> = []  // Used only for lookups.
 
     /// - Parameter hasAllClocks: Whether the stamp was created after every member had reported its clock.
-    package init(stamp: Stamp, hasAllClocks: Bool) { (self.stamp, self.hasAllClocks) = (stamp, hasAllClocks) }
+    package init(stamp: Stamp, hasAllClocks: Bool) {
+        self.stamp = stamp
+        self.hasAllClocks = hasAllClocks
+    }
 
     /// Whether a member may acknowledge a removal.
     /// - Parameter requested: The digest of the caller's placement, or zero if any placement is acceptable.
-    package static func mayAcknowledge(requested: UInt64, placement: UInt64) -> Bool { requested == 0 || requested == placement }
+    package static func mayAcknowledge(requested: UInt64, placement: UInt64) -> Bool {
+        requested == 0 || requested == placement
+    }
 
     /// Begins a round of requests to the other members. Returns whether the caller must first apply the removal locally.
     package mutating func begin(members: [PeerID], placement digest: UInt64) -> Bool {
         self.members = members
-        if placement == digest { return false }
-        (placement, acknowledged) = (digest, [])
+        if placement == digest {
+            return false
+        }
+        placement = digest
+        acknowledged = []
         return true
     }
 
-    package func isWaiting(for member: PeerID) -> Bool { !acknowledged.contains(member) }
+    package func isWaiting(for member: PeerID) -> Bool {
+        !acknowledged.contains(member)
+    }
 
-    package mutating func acknowledge(by member: PeerID) { acknowledged.insert(member) }
+    package mutating func acknowledge(by member: PeerID) {
+        acknowledged.insert(member)
+    }
 
     /// Ends a round, after every request has been answered or has failed.
     package mutating func end(placement digest: UInt64, makeStamp: () -> Stamp) -> Step {
         guard placement == digest, !members.contains(where: isWaiting) else { return .retry }
-        if hasAllClocks { return .done }
+        if hasAllClocks {
+            return .done
+        }
         // A member that did not report its clock may have writes that are newer than the stamp. That member has now acknowledged, which
         // advanced the local clock past those writes. Repeat the removal with a new stamp to cover them.
-        (stamp, hasAllClocks, placement) = (makeStamp(), true, nil)
+        stamp = makeStamp()
+        hasAllClocks = true
+        placement = nil
         return .restamped
     }
 }

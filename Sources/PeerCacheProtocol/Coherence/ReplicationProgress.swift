@@ -28,11 +28,15 @@ package struct ReplicationProgress: Sendable {
 
     /// Records that the write is about to be sent to these replicas. From now on, a broken connection may lose it.
     package mutating func willSend(_ bufferIndex: Int, slot: Slot, to replicas: [PeerID]) {
-        for replica in replicas { sent[bufferIndex][replica, default: SlotSet()].insert(slot) }
+        for replica in replicas {
+            sent[bufferIndex][replica, default: SlotSet()].insert(slot)
+        }
     }
 
     /// Records that the write has been sent. Any message sent from now on reaches the replicas after the write.
-    package mutating func endWrite(_ bufferIndex: Int) { writers[bufferIndex] -= 1 }
+    package mutating func endWrite(_ bufferIndex: Int) {
+        writers[bufferIndex] -= 1
+    }
 
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
@@ -43,7 +47,10 @@ package struct ReplicationProgress: Sendable {
     }
 
     /// Resets the progress when earlier clock readings have become invalid.
-    package mutating func reset() { (replicatedThrough, round) = (0, nil) }
+    package mutating func reset() {
+        replicatedThrough = 0
+        round = nil
+    }
 
     /// The replicas and slots to confirm in this round. `nil` if no round is running, or if the round still has unsent writes.
     package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
@@ -52,7 +59,9 @@ package struct ReplicationProgress: Sendable {
     }
 
     /// Returns the slots whose writes may still be in flight to a replica.
-    package func slots(sentTo replica: PeerID) -> SlotSet { (sent[0][replica] ?? SlotSet()).union(sent[1][replica] ?? SlotSet()) }
+    package func slots(sentTo replica: PeerID) -> SlotSet {
+        (sent[0][replica] ?? SlotSet()).union(sent[1][replica] ?? SlotSet())
+    }
 
     /// Records the result of checking one of the replicas in ``sentInRound``.
     /// - Parameter connectionCount: The number of open connections to the replica.
@@ -71,7 +80,9 @@ package struct ReplicationProgress: Sendable {
     /// - Parameter hasUnreportedMisses: Whether a replica has missed an earlier write and has not been notified yet.
     package mutating func endRound(hasUnreportedMisses: Bool) {
         didLastRoundFail = isRoundIncomplete || hasUnreportedMisses
-        if !didLastRoundFail, let round { replicatedThrough = round }
+        if !didLastRoundFail, let round {
+            replicatedThrough = round
+        }
         isRoundIncomplete = false
         round = nil
         sent[1 - bufferIndex] = [:]

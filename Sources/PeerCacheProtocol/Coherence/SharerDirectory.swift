@@ -15,6 +15,7 @@ package struct SharerDirectory: Sendable {
         /// The time at which the last near-cache entry expires, in milliseconds.
         var expiresAt: UInt64 = 0
     }
+
     private static let ways = 4
     package static let entryBytes = MemoryLayout<Entry>.stride
 
@@ -31,7 +32,9 @@ package struct SharerDirectory: Sendable {
     /// - Parameter bytesMax: The memory limit. The number of sets is rounded down to a power of two, and is at least one.
     package init(bytesMax: Int) {
         var count = 1
-        while count * 2 <= bytesMax / (Self.ways * Self.entryBytes) { count *= 2 }
+        while count * 2 <= bytesMax / (Self.ways * Self.entryBytes) {
+            count *= 2
+        }
         setCount = count
     }
 
@@ -42,7 +45,9 @@ package struct SharerDirectory: Sendable {
     ///   - clock: The clock reading of the value's stamp.
     ///   - until: The time at which the near-cache entries expire. Like `now`, it is in milliseconds.
     package mutating func recordSharers(_ hash: UInt64, clock: UInt64, with sharers: UInt64, until: UInt64, now: UInt64) -> EvictedEntry? {
-        if entries.isEmpty { entries = Array(repeating: Entry(), count: capacity) }
+        if entries.isEmpty {
+            entries = Array(repeating: Entry(), count: capacity)
+        }
         let first = setStart(of: hash)
         var victim = first
         for index in first..<first + Self.ways {
@@ -52,9 +57,12 @@ package struct SharerDirectory: Sendable {
                 entries[index].expiresAt = max(entries[index].expiresAt, until)
                 return nil
             }
-            if isFree(index, now) || (!isFree(victim, now) && entries[index].expiresAt < entries[victim].expiresAt) { victim = index }
+            if isFree(index, now) || (!isFree(victim, now) && entries[index].expiresAt < entries[victim].expiresAt) {
+                victim = index
+            }
         }
-        let old = entries[victim], isFree = isFree(victim, now)
+        let old = entries[victim]
+        let isFree = isFree(victim, now)
         entries[victim] = Entry(hash: hash, sharers: sharers, clock: clock, expiresAt: until)
         return isFree ? nil : EvictedEntry(hash: old.hash, sharers: old.sharers)
     }
@@ -74,7 +82,9 @@ package struct SharerDirectory: Sendable {
         let first = setStart(of: hash)
         for index in first..<first + Self.ways where entries[index].sharers != 0 && entries[index].hash == hash {
             let sharers = isFree(index, now) ? 0 : entries[index].sharers
-            if entries[index].clock < clock { entries[index].sharers = 0 }
+            if entries[index].clock < clock {
+                entries[index].sharers = 0
+            }
             return sharers
         }
         return 0
@@ -91,9 +101,15 @@ package struct SharerDirectory: Sendable {
     }
 
     /// Empties the directory. Call this after instructing all sharers to drop all their entries.
-    package mutating func removeAll() { entries = [] }
+    package mutating func removeAll() {
+        entries = []
+    }
 
-    private func isFree(_ index: Int, _ now: UInt64) -> Bool { entries[index].sharers == 0 || entries[index].expiresAt <= now }
+    private func isFree(_ index: Int, _ now: UInt64) -> Bool {
+        entries[index].sharers == 0 || entries[index].expiresAt <= now
+    }
 
-    private func setStart(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways }
+    private func setStart(of hash: UInt64) -> Int {
+        Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways
+    }
 }

@@ -22,7 +22,10 @@ package struct EverywhereMachine: Sendable {
         package var digest: UInt64
 
         package init(me: PeerID, others: [PeerID], electable: [PeerID], digest: UInt64) {
-            (self.me, self.others, self.electable, self.digest) = (me, others, electable, digest)
+            self.me = me
+            self.others = others
+            self.electable = electable
+            self.digest = digest
         }
     }
 
@@ -88,7 +91,8 @@ package struct EverywhereMachine: Sendable {
         /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
         var knownStamp: Stamp?
         var hasRequestInFlight = false
-        var isUnregistered = false, isIncompatible = false
+        var isUnregistered = false
+        var isIncompatible = false
         /// The number of consecutive requests without a response.
         var failureCount = 0
         /// The earliest time for a retry, and the time of the next periodic poll, in monotonic nanoseconds.
@@ -98,7 +102,12 @@ package struct EverywhereMachine: Sendable {
         var isExcluded: Bool { isUnregistered || isIncompatible }
 
         /// Clears the exclusion and the backoff, so that the member is contacted again.
-        mutating func readmit() { (isUnregistered, isIncompatible, failureCount, retryAt) = (false, false, 0, .min) }
+        mutating func readmit() {
+            isUnregistered = false
+            isIncompatible = false
+            failureCount = 0
+            retryAt = .min
+        }
     }
 
     static let pollNanoseconds: Int64 = 5_000_000_000
@@ -128,22 +137,26 @@ package struct EverywhereMachine: Sendable {
     private var completeStamp = Stamp.zero
     private var members: Members?
     /// The electable members, sorted by the hashes of their IDs. `ranked` omits the members that are unregistered or incompatible.
-    private var electableByHash: [PeerID] = [], ranked: [PeerID] = []
+    private var electableByHash: [PeerID] = []
+    private var ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
     private var searchDeadline: Int64?
     /// Loads are numbered in the order in which they start. `lastLoadedStamp` is the stamp of the load `lastSuccessfulLoad`.
-    private var lastStartedLoad: UInt64 = 0, lastSuccessfulLoad: UInt64 = 0
+    private var lastStartedLoad: UInt64 = 0
+    private var lastSuccessfulLoad: UInt64 = 0
     private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a load fails, no new load starts before this time unless a caller requests a reload.
     private var loadRetryAt = Int64.min
     /// `waitingReloads` counts the callers of ``reload()`` that are still waiting. `awaitedLoad` is the load that they wait for.
-    private var awaitedLoad: UInt64 = 0, waitingReloads = 0
+    private var awaitedLoad: UInt64 = 0
+    private var waitingReloads = 0
 
     /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
     package init(name: String, refreshMilliseconds: UInt64) {
-        (seed, self.refreshMilliseconds) = (publicHash(name), refreshMilliseconds)
+        seed = publicHash(name)
+        self.refreshMilliseconds = refreshMilliseconds
     }
 
     // MARK: Members
@@ -159,7 +172,8 @@ package struct EverywhereMachine: Sendable {
             updated[id]?.pollAt = .min
             updated[id]?.readmit()
         }
-        (others, self.members) = (updated, new)
+        others = updated
+        self.members = new
         electableByHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
         updateRanking()
     }
@@ -168,7 +182,9 @@ package struct EverywhereMachine: Sendable {
         withUnsafeBytes(of: (id.high.littleEndian, id.low.littleEndian)) { publicHash($0, seed: seed) }
     }
 
-    private mutating func updateRanking() { ranked = electableByHash.filter { others[$0]?.isExcluded != true } }
+    private mutating func updateRanking() {
+        ranked = electableByHash.filter { others[$0]?.isExcluded != true }
+    }
 
     /// The leader, which is the first member in the ranking. Instances may briefly disagree about the leader, at the cost of an extra load.
     package var leader: PeerID? { ranked.first }
@@ -182,11 +198,15 @@ package struct EverywhereMachine: Sendable {
     /// Returns the effects that are due. Call this periodically, and after every change of state.
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
-        let leader = leader, isLeader = leader == members.me, nanoseconds = now.nanoseconds
+        let leader = leader
+        let isLeader = leader == members.me
+        let nanoseconds = now.nanoseconds
         // If this instance cannot reach the leader, it polls the first reachable member in the ranking. Others may still reach the leader.
         let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
         var effects: [Effect] = []
-        if searchDeadline == nil { searchDeadline = nanoseconds &+ Self.searchNanoseconds }
+        if searchDeadline == nil {
+            searchDeadline = nanoseconds &+ Self.searchNanoseconds
+        }
         // An instance without a value asks one member at a time, because every member that it asks would send the whole value.
         var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
         // The instance that loaded the value compares with all members, even if it is not the leader.
@@ -218,9 +238,13 @@ package struct EverywhereMachine: Sendable {
         guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.start >= Self.reloadDelayNanoseconds }) else {
             return nil
         }
-        if awaitedLoad > lastStartedLoad { return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: nil) }
+        if awaitedLoad > lastStartedLoad {
+            return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: nil)
+        }
         guard time >= loadRetryAt else { return nil }
-        if loads.isEmpty, isDue(now) { return Load(number: lastStartedLoad + 1, start: time, isRefresh: true, replaces: nil) }
+        if loads.isEmpty, isDue(now) {
+            return Load(number: lastStartedLoad + 1, start: time, isRefresh: true, replaces: nil)
+        }
         guard completeStamp < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
         return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: latestStamp)
     }
@@ -228,8 +252,11 @@ package struct EverywhereMachine: Sendable {
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
-        let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds, dueAt = latestStamp.milliseconds + refreshMilliseconds
-        guard latestStamp == .zero else { return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds }
+        let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds
+        let dueAt = latestStamp.milliseconds + refreshMilliseconds
+        guard latestStamp == .zero else {
+            return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds
+        }
         return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchDeadline ?? .max
     }
 
@@ -245,7 +272,10 @@ package struct EverywhereMachine: Sendable {
     package mutating func accept(_ stamp: Stamp, isComplete: Bool = true) -> Bool {
         guard stamp > latestStamp else { return false }
         latestStamp = stamp
-        if isComplete, stamp > visibleStamp { (visibleStamp, completeStamp) = (stamp, stamp) }
+        if isComplete, stamp > visibleStamp {
+            visibleStamp = stamp
+            completeStamp = stamp
+        }
         return true
     }
 
@@ -259,10 +289,19 @@ package struct EverywhereMachine: Sendable {
     /// Clears all stamps. Call this when the clock moves backwards. Otherwise the old stamps would be higher than new stamps for a long
     /// time, and newly loaded values would be rejected. Readers keep their value until the next comparison.
     package mutating func reset() {
-        (latestStamp, lastLoadedStamp, searchDeadline, others, members) = (.zero, .zero, nil, [:], nil)
+        latestStamp = .zero
+        lastLoadedStamp = .zero
+        searchDeadline = nil
+        others = [:]
+        members = nil
         // Running loads have stamps from the old clock, so they count as failed.
-        (loads, lastSuccessfulLoad, loadRetryAt, visibleStamp, completeStamp) = ([], 0, .min, .zero, .zero)
-        (electableByHash, ranked) = ([], [])
+        loads = []
+        lastSuccessfulLoad = 0
+        loadRetryAt = .min
+        visibleStamp = .zero
+        completeStamp = .zero
+        electableByHash = []
+        ranked = []
     }
 
     // MARK: Comparing
@@ -274,9 +313,13 @@ package struct EverywhereMachine: Sendable {
             others[other]?.readmit()
             updateRanking()
         }
-        if stamp != latestStamp { return stamp < latestStamp ? .newer : .behind }
+        if stamp != latestStamp {
+            return stamp < latestStamp ? .newer : .behind
+        }
         let digestsMatch = digest == members?.digest
-        if digestsMatch { others[other]?.knownStamp = stamp }
+        if digestsMatch {
+            others[other]?.knownStamp = stamp
+        }
         return .same(isAcknowledged: digestsMatch && completeStamp == latestStamp)
     }
 
@@ -284,22 +327,35 @@ package struct EverywhereMachine: Sendable {
         guard var other = others[id] else { return }
         other.hasRequestInFlight = false
         other.pollAt = now.nanoseconds &+ Self.pollNanoseconds
-        let retryAt = now.nanoseconds &+ Self.retryNanoseconds, wasExcluded = other.isExcluded
-        if response != .none { other.failureCount = 0 }
+        let retryAt = now.nanoseconds &+ Self.retryNanoseconds
+        let wasExcluded = other.isExcluded
+        if response != .none {
+            other.failureCount = 0
+        }
         switch response {
-        case .has(let stamp): other.knownStamp = max(stamp, other.knownStamp ?? .zero)
-        case .noNewerValue: other.knownStamp = other.knownStamp ?? .zero
-        case .membersDiffer: other.retryAt = retryAt
-        case .notRegistered: other.isUnregistered = true
-        case .incompatible: other.isIncompatible = true
-        case .unknownMember: (other.retryAt, other.pollAt) = (retryAt, .min)
+        case .has(let stamp):
+            other.knownStamp = max(stamp, other.knownStamp ?? .zero)
+        case .noNewerValue:
+            other.knownStamp = other.knownStamp ?? .zero
+        case .membersDiffer:
+            other.retryAt = retryAt
+        case .notRegistered:
+            other.isUnregistered = true
+        case .incompatible:
+            other.isIncompatible = true
+        case .unknownMember:
+            other.retryAt = retryAt
+            other.pollAt = .min
         case .none:
             let doublings = min(other.failureCount, hasWaitingReloads ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
             other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(doublings)
-            (other.failureCount, other.pollAt) = (other.failureCount + 1, .min)
+            other.failureCount = other.failureCount + 1
+            other.pollAt = .min
         }
         others[id] = other
-        if other.isExcluded != wasExcluded { updateRanking() }
+        if other.isExcluded != wasExcluded {
+            updateRanking()
+        }
     }
 
     // MARK: Loading
@@ -316,11 +372,13 @@ package struct EverywhereMachine: Sendable {
         loadRetryAt = .min
         guard let replaced = load.replaces else {
             loads.removeFirst(index)
-            (lastSuccessfulLoad, lastLoadedStamp) = (number, stamp)
+            lastSuccessfulLoad = number
+            lastLoadedStamp = stamp
             return .shared
         }
         guard replaced > completeStamp, stamp > visibleStamp else { return .obsolete }
-        (visibleStamp, completeStamp) = (stamp, replaced)
+        visibleStamp = stamp
+        completeStamp = replaced
         return .local
     }
 
@@ -330,7 +388,9 @@ package struct EverywhereMachine: Sendable {
         waitingReloads += 1
         awaitedLoad = lastStartedLoad + 1
         // An excluded instance may have registered the value or changed its version since it was last contacted.
-        for id in members?.others ?? [] { others[id]?.readmit() }
+        for id in members?.others ?? [] {
+            others[id]?.readmit()
+        }
         updateRanking()
         return awaitedLoad
     }
@@ -340,11 +400,15 @@ package struct EverywhereMachine: Sendable {
 
     package var hasWaitingReloads: Bool { waitingReloads > 0 }
 
-    package mutating func endReload() { waitingReloads -= 1 }
+    package mutating func endReload() {
+        waitingReloads -= 1
+    }
 
     /// Whether this load or a later one has produced a value. Returns `nil` if the load has not finished.
     package func hasSucceeded(_ number: UInt64) -> Bool? {
-        if lastSuccessfulLoad >= number { return true }
+        if lastSuccessfulLoad >= number {
+            return true
+        }
         return number > lastStartedLoad || loads.contains { $0.number == number } ? nil : false
     }
 

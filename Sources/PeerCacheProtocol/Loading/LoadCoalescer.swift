@@ -31,7 +31,13 @@ package struct LoadCoalescer: Sendable {
         /// A read missed. `lease` is a new stamp that is used if a load starts. If `continuesWithoutWaiters` is true, the load keeps
         /// running after all waiters have left. `canLoad` is true if the waiter has its own loader.
         case miss(
-            LoadKey, waiter: WaiterID, lease: Stamp, latestKnownStamp: Stamp, continuesWithoutWaiters: Bool = false, canLoad: Bool = false)
+            LoadKey,
+            waiter: WaiterID,
+            lease: Stamp,
+            latestKnownStamp: Stamp,
+            continuesWithoutWaiters: Bool = false,
+            canLoad: Bool = false
+        )
         /// A cached value should be reloaded in the background. If the key is already loading, that load serves as the refresh, and
         /// continues even if its waiters leave. After a failed refresh, further refreshes of the key are ignored for a while.
         case refresh(LoadKey, lease: Stamp, latestKnownStamp: Stamp)
@@ -87,7 +93,8 @@ package struct LoadCoalescer: Sendable {
             waiters.insert(waiter)
             guard canLoad else { return }
             if loadingWaiters.count > 2 * waiters.count + 16 {
-                (loadingWaiters, nextLoadingWaiter) = (loadingWaiters[nextLoadingWaiter...].filter(waiters.contains), 0)
+                loadingWaiters = loadingWaiters[nextLoadingWaiter...].filter(waiters.contains)
+                nextLoadingWaiter = 0
             }
             loadingWaiters.append(waiter)
         }
@@ -95,7 +102,9 @@ package struct LoadCoalescer: Sendable {
         mutating func takeLoadingWaiter() -> WaiterID? {
             while nextLoadingWaiter < loadingWaiters.count {
                 nextLoadingWaiter += 1
-                if let waiter = waiters.remove(loadingWaiters[nextLoadingWaiter - 1]) { return waiter }
+                if let waiter = waiters.remove(loadingWaiters[nextLoadingWaiter - 1]) {
+                    return waiter
+                }
             }
             return nil
         }
@@ -133,7 +142,9 @@ package struct LoadCoalescer: Sendable {
 
     /// - Parameter stamp: The key's latest known stamp.
     package func progress(of key: LoadKey, latestKnownStamp stamp: Stamp, now: Instant) -> Progress {
-        if let lease = joinableLeases[key], lease > stamp, let load = loads[lease] { return .running(now - load.start) }
+        if let lease = joinableLeases[key], lease > stamp, let load = loads[lease] {
+            return .running(now - load.start)
+        }
         return backoff.isPaused(key.hash, at: now) ? .paused : .none
     }
 
@@ -153,26 +164,38 @@ package struct LoadCoalescer: Sendable {
         switch input {
         case .miss(let key, let waiter, let lease, let latestKnownStamp, let outlivesWaiters, let canLoad):
             miss(key, waiter, lease, latestKnownStamp, canLoad: canLoad, now, &effects)
-            if outlivesWaiters, let running = leases[waiter] { loads[running]?.continuesWithoutWaiters = true }
+            if outlivesWaiters, let running = leases[waiter] {
+                loads[running]?.continuesWithoutWaiters = true
+            }
         case .refresh(let key, let lease, let latestKnownStamp):
             switch progress(of: key, latestKnownStamp: latestKnownStamp, now: now) {
-            case .running: if let running = joinableLeases[key] { loads[running]?.continuesWithoutWaiters = true }
+            case .running:
+                if let running = joinableLeases[key] {
+                    loads[running]?.continuesWithoutWaiters = true
+                }
             case .none where loads.count < loadsMax:
                 start(lease, Load(key: key, start: now, continuesWithoutWaiters: true, waiters: []), &effects)
-            case .none, .paused: break
+            case .none, .paused:
+                break
             }
         case .needsDataSource(let lease, let hasLoader):
             // The load may have timed out in the meantime.
-            guard loads[lease] != nil else { return effects.append(.noWaiterCanLoad(lease: lease)) }
+            guard loads[lease] != nil else {
+                return effects.append(.noWaiterCanLoad(lease: lease))
+            }
             loads[lease]?.grants = Grants(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
             grantLease(lease, &effects)
         case .delivered(let leaseholder, let waiter):
             guard let lease = lease(of: leaseholder) else { return }
-            for leaseholder in loads[lease]?.grants?.leaseholders ?? [] { leases[leaseholder] = nil }
+            for leaseholder in loads[lease]?.grants?.leaseholders ?? [] {
+                leases[leaseholder] = nil
+            }
             loads[lease]?.grants = nil
             // The delivered value must be stored even if there are no waiters.
             loads[lease]?.continuesWithoutWaiters = true
-            if let waiter { join(lease, waiter, canLoad: false) }
+            if let waiter {
+                join(lease, waiter, canLoad: false)
+            }
         case .finished(let lease, let hasFailed, let isDiscarded):
             // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
             guard let load = remove(lease) else { return }
@@ -189,7 +212,9 @@ package struct LoadCoalescer: Sendable {
             let wasLeaseholder = loads[lease]?.grants?.leaseholders.remove(waiter) != nil
             guard let load = loads[lease], load.waiters.isEmpty, load.grants?.leaseholders.isEmpty ?? true, !load.continuesWithoutWaiters
             else {
-                if wasLeaseholder { grantLease(lease, &effects) }
+                if wasLeaseholder {
+                    grantLease(lease, &effects)
+                }
                 return
             }
             _ = remove(lease)
@@ -200,23 +225,36 @@ package struct LoadCoalescer: Sendable {
             for lease in loads.filter({ $0.value.grants != nil || $0.value.start + timeout <= now }).keys.sorted() {
                 grantSecondLease(lease, now, &effects)
                 guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
-                if load.continuesWithoutWaiters { backoff.failed(load.key.hash, at: now) }
+                if load.continuesWithoutWaiters {
+                    backoff.failed(load.key.hash, at: now)
+                }
                 effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
             }
         }
     }
 
     private mutating func miss(
-        _ key: LoadKey, _ waiter: WaiterID, _ lease: Stamp, _ latestKnownStamp: Stamp, canLoad: Bool, _ now: Instant,
+        _ key: LoadKey,
+        _ waiter: WaiterID,
+        _ lease: Stamp,
+        _ latestKnownStamp: Stamp,
+        canLoad: Bool,
+        _ now: Instant,
         _ effects: inout [Effect]
     ) {
         if let running = joinableLeases[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
-            guard waiting < waitersMax else { return effects.append(.reject(waiter)) }
+            guard waiting < waitersMax else {
+                return effects.append(.reject(waiter))
+            }
             join(running, waiter, canLoad: canLoad)
-            if canLoad { grantSecondLease(running, now, &effects) }
+            if canLoad {
+                grantSecondLease(running, now, &effects)
+            }
             return
         }
-        guard loads.count < loadsMax else { return effects.append(.reject(waiter)) }
+        guard loads.count < loadsMax else {
+            return effects.append(.reject(waiter))
+        }
         start(lease, Load(key: key, start: now, waiters: []), &effects)
         join(lease, waiter, canLoad: canLoad)
     }
@@ -235,7 +273,9 @@ package struct LoadCoalescer: Sendable {
         guard let load = loads[lease], let grants = load.grants, grants.leaseholders.isEmpty else { return }
         loads[lease]?.grants = nil
         // Without a loader this load cannot succeed, so later callers must start a new one.
-        if !grants.hasLoader, joinableLeases[load.key] == lease { joinableLeases[load.key] = nil }
+        if !grants.hasLoader, joinableLeases[load.key] == lease {
+            joinableLeases[load.key] = nil
+        }
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
@@ -256,9 +296,15 @@ package struct LoadCoalescer: Sendable {
 
     private mutating func remove(_ lease: Stamp) -> Load? {
         guard let load = loads.removeValue(forKey: lease) else { return nil }
-        if joinableLeases[load.key] == lease { joinableLeases[load.key] = nil }
-        for waiter in load.waiters { leases[waiter] = nil }
-        for leaseholder in load.grants?.leaseholders ?? [] { leases[leaseholder] = nil }
+        if joinableLeases[load.key] == lease {
+            joinableLeases[load.key] = nil
+        }
+        for waiter in load.waiters {
+            leases[waiter] = nil
+        }
+        for leaseholder in load.grants?.leaseholders ?? [] {
+            leases[leaseholder] = nil
+        }
         return load
     }
 }
@@ -272,7 +318,8 @@ package struct LoadBackoff: Sendable {
     }
 
     /// The length of the first pause. Each further failure doubles it, up to ``longest``.
-    package static let first = Duration.seconds(1), longest = Duration.seconds(30)
+    package static let first = Duration.seconds(1)
+    package static let longest = Duration.seconds(30)
     /// How often `recent` replaces `previous`. A pause must be remembered after it ends, so that the key's next failure can double it.
     private static let generationLength = Duration.seconds(60)
     /// The maximum number of keys per generation.
@@ -280,10 +327,13 @@ package struct LoadBackoff: Sendable {
 
     /// The pauses, indexed by key hash. Keys with the same hash share a pause. The pauses are kept in two generations, so that old pauses
     /// can be dropped all at once without a scan.
-    private var recent: [UInt64: Pause] = [:], previous: [UInt64: Pause] = [:]
+    private var recent: [UInt64: Pause] = [:]
+    private var previous: [UInt64: Pause] = [:]
     private var rotatedAt = Instant.zero
 
-    package func isPaused(_ key: UInt64, at now: Instant) -> Bool { (recent[key] ?? previous[key]).map { now < $0.end } ?? false }
+    package func isPaused(_ key: UInt64, at now: Instant) -> Bool {
+        (recent[key] ?? previous[key]).map { now < $0.end } ?? false
+    }
 
     package mutating func failed(_ key: UInt64, at now: Instant) {
         guard recent.count < Self.countMax || recent[key] != nil else { return }
@@ -292,12 +342,18 @@ package struct LoadBackoff: Sendable {
     }
 
     package mutating func succeeded(_ key: UInt64) {
-        if !recent.isEmpty { recent[key] = nil }
-        if !previous.isEmpty { previous[key] = nil }
+        if !recent.isEmpty {
+            recent[key] = nil
+        }
+        if !previous.isEmpty {
+            previous[key] = nil
+        }
     }
 
     package mutating func tick(at now: Instant) {
         guard now - rotatedAt >= Self.generationLength else { return }
-        (previous, recent, rotatedAt) = (recent, [:], now)
+        previous = recent
+        recent = [:]
+        rotatedAt = now
     }
 }

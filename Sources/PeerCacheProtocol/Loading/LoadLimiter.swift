@@ -6,7 +6,9 @@ package struct LoadLimiter: Sendable {
     package static let maxConcurrency = 64
 
     /// Returns the concurrency limit. If the loader takes several keys per call (`batch`), all keys of a request may load at once.
-    package static func concurrency(batch: Int) -> Int { batch > 1 ? WireLimits.keysMax : maxConcurrency }
+    package static func concurrency(batch: Int) -> Int {
+        batch > 1 ? WireLimits.keysMax : maxConcurrency
+    }
 
     private let count: Int
     private let maxConcurrency: Int

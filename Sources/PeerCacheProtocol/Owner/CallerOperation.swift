@@ -70,7 +70,9 @@ package struct CallerOperation: Sendable {
     /// The step that follows if the current wait times out. If it is `nil`, the owner is asked again.
     private var stepAfterTimeout: Step?
     private var lastFailure = TransportFailure.unreachable
-    private var hasRetried = false, hasWaited = false, wasTooLate = false
+    private var hasRetried = false
+    private var hasWaited = false
+    private var wasTooLate = false
     private var unansweredWrites = 0
 
     /// Whether an earlier attempt may have taken effect.
@@ -87,17 +89,22 @@ package struct CallerOperation: Sendable {
     package mutating func next(after event: Event, owner: PeerID?, now: Int64) -> Step {
         let hasTime = now < deadline
         switch event {
-        case .started: return send(owner)
-        case .notAuthoritative: return giveUp
+        case .started:
+            return send(owner)
+        case .notAuthoritative:
+            return giveUp
         case .waited(let wasSignalled):
-            if !wasSignalled, let stepAfterTimeout { return stepAfterTimeout }
+            if !wasSignalled, let stepAfterTimeout {
+                return stepAfterTimeout
+            }
             return hasTime ? send(owner) : giveUp
         case .refused(let hasSamePlacement):
             guard hasTime else { return giveUp }
             // The first retries are quick, because a takeover usually fetches the slot within one round trip.
             let backoff = min(max((now - startedAt) / 4, (hasSamePlacement ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
             return wait(for: nil, backoff, now)
-        case .conflict: return hasTime ? send(owner) : giveUp
+        case .conflict:
+            return hasTime ? send(owner) : giveUp
         case .tooLate:
             defer { wasTooLate = true }
             return wasTooLate || !hasTime ? .fail : send(owner)
@@ -105,12 +112,16 @@ package struct CallerOperation: Sendable {
             self.lastFailure = failure
             guard let target else { return giveUp }
             if case .read = kind {
-                if failure == .timedOut || hasRetried || !hasTime { return .readReplicas(of: target) }
+                if failure == .timedOut || hasRetried || !hasTime {
+                    return .readReplicas(of: target)
+                }
                 hasRetried = true
                 // Retry the read once, because a new connection to the owner may already exist.
                 return wait(for: target, 0, now, otherwise: .readReplicas(of: target))
             }
-            if mayHaveWritten { unansweredWrites += 1 }
+            if mayHaveWritten {
+                unansweredWrites += 1
+            }
             guard hasTime, unansweredWrites < (kind == .update ? 1 : Self.maxUnanswered) else { return .fail }
             return wait(for: failure == .timedOut ? nil : target, .max, now, otherwise: .fail)
         case .missedAtReplicas(let wasOwnerConnected):
@@ -118,12 +129,20 @@ package struct CallerOperation: Sendable {
             hasWaited = true
             // Waiting is worthwhile. If the owner has just joined, it will connect soon. If it has just crashed, it will be replaced soon.
             let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
-            if lastFailure != .timedOut { return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now) }
+            if lastFailure != .timedOut {
+                return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now)
+            }
             return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
         }
     }
 
-    private var giveUp: Step { if case .read = kind { .load } else { .fail } }
+    private var giveUp: Step {
+        if case .read = kind {
+            .load
+        } else {
+            .fail
+        }
+    }
 
     private mutating func send(_ owner: PeerID?) -> Step {
         guard let owner else { return giveUp }

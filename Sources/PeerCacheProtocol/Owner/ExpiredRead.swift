@@ -11,7 +11,12 @@ package enum ExpiredRead: Hashable, Sendable {
     ///   - progress: The state of the key's load. If no load is running, one is about to start.
     ///   - softTimeout: How long reads wait for the loader, counted from the load's start. A read that arrives after that does not wait.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
-        let elapsed: Duration = if case .running(let duration) = progress { duration } else { .zero }
+        let elapsed: Duration =
+            if case .running(let duration) = progress {
+                duration
+            } else {
+                .zero
+            }
         if progress == .paused {
             self = .serveStale
         } else {
@@ -26,7 +31,9 @@ package struct RefreshPoint: Hashable, Sendable {
     private let fraction: UInt64
     private static let whole: UInt64 = 1 << 16
 
-    package init(_ fraction: Double) { self.fraction = UInt64(max(0, min(fraction, 1)) * Double(Self.whole)) }
+    package init(_ fraction: Double) {
+        self.fraction = UInt64(max(0, min(fraction, 1)) * Double(Self.whole))
+    }
 
     /// Whether a value is due for a refresh. Each refresh is delayed by up to `(1 - fraction) * ttl / 2`, so that values that were loaded
     /// together are not refreshed together. The delay is derived from the key and the stamp.

@@ -30,13 +30,19 @@ package struct OwnerWrite: Sendable {
     ///   - isCallerLocal: Whether the caller is in the owner's process.
     ///   - expectedStamp: For an update, the latest known stamp that the key had when the caller read the key.
     package init(ackedBy: Int, isCallerLocal: Bool, expectedStamp: Stamp? = nil) {
-        (self.ackedBy, self.isCallerLocal, self.expectedStamp, crashedWriteStamp) = (ackedBy, isCallerLocal, expectedStamp, nil)
+        self.ackedBy = ackedBy
+        self.isCallerLocal = isCallerLocal
+        self.expectedStamp = expectedStamp
+        crashedWriteStamp = nil
     }
 
     /// Creates a removal for a journal replay. An owner acknowledged a write with the stamp `written`, and then crashed. The removal
     /// applies only if the key's entry is older than that write.
     package init(removingOlderThan written: Stamp) {
-        (ackedBy, isCallerLocal, expectedStamp, self.crashedWriteStamp) = (1, false, nil, written)
+        ackedBy = 1
+        isCallerLocal = false
+        expectedStamp = nil
+        self.crashedWriteStamp = written
     }
 
     /// Returns the write's stamp, or `nil` to reject the write. Hold the store's lock from this call until the write is stored.
@@ -47,14 +53,20 @@ package struct OwnerWrite: Sendable {
         var stamp: Stamp?
         if let crashedWriteStamp {
             // Stamp the removal just below the crashed owner's write, so that the write survives if a replica has it.
-            if known < crashedWriteStamp.predecessor { stamp = crashedWriteStamp.predecessor } else { rejection = .superseded }
+            if known < crashedWriteStamp.predecessor {
+                stamp = crashedWriteStamp.predecessor
+            } else {
+                rejection = .superseded
+            }
         } else if let expectedStamp, expectedStamp != known {
             rejection = .conflict
         } else {
             stamp = makeStamp(known)
         }
         // Create the stamp first, and then check the lease. In the opposite order, the lease could expire before the stamp is created.
-        if isServing() { return stamp }
+        if isServing() {
+            return stamp
+        }
         rejection = .refuse
         return nil
     }
@@ -68,12 +80,17 @@ package struct OwnerWrite: Sendable {
     /// - Parameter others: The number of replicas other than the owner.
     package func next(after result: WriteResult, others: Int) -> Step {
         switch result {
-        case .aborted: return rejection
-        case .notReplica: return .refuse
-        case .superseded: return .superseded
+        case .aborted:
+            return rejection
+        case .notReplica:
+            return .refuse
+        case .superseded:
+            return .superseded
         case .stored, .discarded:
             let required = min(ackedBy - 1, others)
-            if required > 0 { return .replicate(confirmations: required, isRequired: true) }
+            if required > 0 {
+                return .replicate(confirmations: required, isRequired: true)
+            }
             // A local caller's journal is in this process, so a crash would lose both the write and the journal. Wait for one replica.
             return .replicate(confirmations: isCallerLocal ? min(1, others) : 0, isRequired: false)
         }

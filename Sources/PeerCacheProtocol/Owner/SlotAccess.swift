@@ -12,19 +12,28 @@ package struct SlotAccess: Sendable {
     private let availability: SlotAvailability
     private let holdsLease: Bool
 
-    package init(_ availability: SlotAvailability, holdsLease: Bool) { (self.availability, self.holdsLease) = (availability, holdsLease) }
+    package init(_ availability: SlotAvailability, holdsLease: Bool) {
+        self.availability = availability
+        self.holdsLease = holdsLease
+    }
 
     /// Whether this peer owns the slot, has all of the slot's data, and holds the ownership lease.
     package var isServing: Bool { availability == .owner && holdsLease }
 
     /// Whether this peer has an up-to-date copy of the slot and may answer reads from it. This applies to both owners and replicas.
     /// - Parameter isReplica: Whether the placement makes this peer a replica of the slot. That depends on the cache's `copies`.
-    package func isReadable(isReplica: Bool) -> Bool { isReplica && availability != .unavailable && holdsLease }
+    package func isReadable(isReplica: Bool) -> Bool {
+        isReplica && availability != .unavailable && holdsLease
+    }
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
-    package func admit(isOwner: Bool) -> Admission { !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver }
+    package func admit(isOwner: Bool) -> Admission {
+        !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver
+    }
 
     /// Whether the result of a load may be stored. If the placement changed during the load, another peer may have owned the key for a
     /// while. In that case the result is returned to the waiting readers, but is not stored.
-    package func mayFill(loadedUnder placement: UInt64, current: UInt64) -> Bool { placement == current && isServing }
+    package func mayFill(loadedUnder placement: UInt64, current: UInt64) -> Bool {
+        placement == current && isServing
+    }
 }

@@ -16,11 +16,15 @@ package struct WriteConfirmations: Sendable {
         package init(_ status: ResponseStatus, needsEntry: @autoclosure () -> Bool) {
             self =
                 switch status {
-                case .ok, .superseded: .confirmed
-                case .forgotten: needsEntry() ? .unconfirmed : .confirmed
+                case .ok, .superseded:
+                    .confirmed
+                case .forgotten:
+                    needsEntry() ? .unconfirmed : .confirmed
                 // A deploy is adding this cache, and the replica has not registered it yet.
-                case .noLoader: .unconfirmed
-                default: .missed
+                case .noLoader:
+                    .unconfirmed
+                default:
+                    .missed
                 }
         }
     }
@@ -28,7 +32,10 @@ package struct WriteConfirmations: Sendable {
     private var needed: Int
     private var pending: Int
 
-    package init(needed: Int, replicas: Int) { (self.needed, pending) = (needed, replicas) }
+    package init(needed: Int, replicas: Int) {
+        self.needed = needed
+        pending = replicas
+    }
 
     package var isConfirmed: Bool { needed <= 0 }
 
@@ -37,7 +44,9 @@ package struct WriteConfirmations: Sendable {
     /// Records that a replica has responded, or that its request has failed.
     package mutating func record(isConfirmed: Bool) {
         pending -= 1
-        if isConfirmed { needed -= 1 }
+        if isConfirmed {
+            needed -= 1
+        }
     }
 }
 
@@ -45,11 +54,16 @@ extension ResponseStatus {
     package init(_ result: WriteResult) {
         self =
             switch result {
-            case .stored: .ok
-            case .superseded: .superseded
-            case .discarded: .forgotten
-            case .notReplica: .notHolder
-            case .aborted: .tooLate
+            case .stored:
+                .ok
+            case .superseded:
+                .superseded
+            case .discarded:
+                .forgotten
+            case .notReplica:
+                .notHolder
+            case .aborted:
+                .tooLate
             }
     }
 }

@@ -12,9 +12,12 @@ struct ListGroups {
     mutating func add(_ open: borrowing OpenLists, _ slot: Slot) {
         open.lists.withUnsafeBufferPointer { open in
             for index in open.indices {
-                let hash = open[index].fingerprint, first = positions[hash]
+                let hash = open[index].fingerprint
+                let first = positions[hash]
                 var candidate = first
-                while let position = candidate, lists[position].list != open[index] { candidate = collisions[position] }
+                while let position = candidate, lists[position].list != open[index] {
+                    candidate = collisions[position]
+                }
                 if let candidate {
                     lists[candidate].slots.append(slot)
                 } else {

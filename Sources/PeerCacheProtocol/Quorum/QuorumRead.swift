@@ -33,8 +33,11 @@ package struct QuorumRead: Sendable {
         package var version: UInt64
 
         package init(latestKnownStamp: Stamp, hasEntry: Bool, isTombstone: Bool = false, hasValue: Bool = false, version: UInt64 = 0) {
-            (self.latestKnownStamp, self.hasEntry) = (latestKnownStamp, hasEntry)
-            (self.isTombstone, self.hasValue, self.version) = (isTombstone, hasValue, version)
+            self.latestKnownStamp = latestKnownStamp
+            self.hasEntry = hasEntry
+            self.isTombstone = isTombstone
+            self.hasValue = hasValue
+            self.version = version
         }
 
         /// Compares two entries by source version, and then by stamp.
@@ -44,28 +47,40 @@ package struct QuorumRead: Sendable {
 
         /// Whether this voter knows of nothing newer than `newest`. This is false if the voter has no entry and its watermark is above the
         /// stamp of `newest`, because the voter may then have evicted a newer entry.
-        func isNotNewer(than newest: Response) -> Bool { hasEntry || latestKnownStamp <= newest.latestKnownStamp }
+        func isNotNewer(than newest: Response) -> Bool {
+            hasEntry || latestKnownStamp <= newest.latestKnownStamp
+        }
 
         /// Whether this voter's entry or watermark is at least as new as `newest`. Watermarks are ignored if `newest` has a source version.
         func isNotOlder(than newest: Response) -> Bool {
             hasEntry ? !isOlder(than: newest) : newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
         }
 
-        func isSame(as other: Response) -> Bool { hasEntry && latestKnownStamp == other.latestKnownStamp && version == other.version }
+        func isSame(as other: Response) -> Bool {
+            hasEntry && latestKnownStamp == other.latestKnownStamp && version == other.version
+        }
     }
 
     /// The ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
     package private(set) var version: UInt64 = 0
 
     private enum Voter: Sendable, Equatable {
-        case idle, queried, failed
+        case idle
+        case queried
+        case failed
         case answered(Response)
     }
 
     private let quorumSizes: QuorumSizes
     private let responsesMin: Int
     private var voters: [Voter]
-    private enum Write: Sendable, Equatable { case none, sent(version: UInt64), failed }
+
+    private enum Write: Sendable, Equatable {
+        case none
+        case sent(version: UInt64)
+        case failed
+    }
+
     private var writes: [Write]
     private var fetchingFrom: Int?
     /// The voters that have already been asked for the value.
@@ -83,16 +98,24 @@ package struct QuorumRead: Sendable {
 
     package mutating func answered(_ voter: Int, _ response: Response) {
         guard voters.indices.contains(voter) else { return }
-        if fetchingFrom == voter { fetchingFrom = nil }
+        if fetchingFrom == voter {
+            fetchingFrom = nil
+        }
         voters[voter] = .answered(response)
     }
 
     /// Records that a voter did not respond, abstained, or did not store the write-back.
     package mutating func failed(_ voter: Int) {
         guard voters.indices.contains(voter) else { return }
-        if fetchingFrom == voter { fetchingFrom = nil }
-        if case .sent = writes[voter] { writes[voter] = .failed }
-        if case .answered = voters[voter] { return }  // Its earlier response is still valid.
+        if fetchingFrom == voter {
+            fetchingFrom = nil
+        }
+        if case .sent = writes[voter] {
+            writes[voter] = .failed
+        }
+        if case .answered = voters[voter] {
+            return
+        }  // Its earlier response is still valid.
         voters[voter] = .failed
     }
 
@@ -103,21 +126,31 @@ package struct QuorumRead: Sendable {
         guard case .sent(let version) = writes[voter] else { return }
         writes[voter] = .none
         let written = Response(latestKnownStamp: stamp, hasEntry: true, version: version)
-        if case .answered(let response) = voters[voter], response.isNotOlder(than: written) { return }
+        if case .answered(let response) = voters[voter], response.isNotOlder(than: written) {
+            return
+        }
         voters[voter] = .answered(written)
     }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { voters.replaceMatches(of: .idle, with: .queried) }
+    package mutating func queryRemainingVoters() -> [Int] {
+        voters.replaceMatches(of: .idle, with: .queried)
+    }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
         let responses = voters.enumerated().compactMap { position, voter -> (Int, Response)? in
-            if case .answered(let response) = voter { (position, response) } else { nil }
+            if case .answered(let response) = voter {
+                (position, response)
+            } else {
+                nil
+            }
         }
         let highest = responses.map(\.1.latestKnownStamp).max() ?? .zero
         guard let newest = responses.map(\.1).filter(\.hasEntry).max(by: { $0.isOlder(than: $1) }) else {
-            if responses.count >= responsesMin { return .miss(latestKnownStamp: highest) }
+            if responses.count >= responsesMin {
+                return .miss(latestKnownStamp: highest)
+            }
             return queryMore(max(quorumSizes.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
         }
         let stamp = newest.latestKnownStamp
@@ -128,7 +161,9 @@ package struct QuorumRead: Sendable {
         }
         let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
         guard let source else {
-            if fetchingFrom != nil { return .wait }
+            if fetchingFrom != nil {
+                return .wait
+            }
             guard let candidate = responses.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
                 return missOrNoQuorum(responses.count, highest)
             }
@@ -140,12 +175,24 @@ package struct QuorumRead: Sendable {
             return source.1.isTombstone ? .miss(latestKnownStamp: highest) : .hit(stamp, valueFrom: source.0)
         }
         let lagging = voters.indices.filter { position in
-            if case .answered(let response) = voters[position] { return !response.isNotOlder(than: newest) && writes[position] == .none }
+            if case .answered(let response) = voters[position] {
+                return !response.isNotOlder(than: newest) && writes[position] == .none
+            }
             return writes[position] == .none
         }
-        let isWriting = writes.contains { if case .sent = $0 { true } else { false } }
-        if lagging.isEmpty { return isWriting ? .wait : missOrNoQuorum(responses.count, highest) }
-        for position in lagging { writes[position] = .sent(version: newest.version) }
+        let isWriting = writes.contains {
+            if case .sent = $0 {
+                true
+            } else {
+                false
+            }
+        }
+        if lagging.isEmpty {
+            return isWriting ? .wait : missOrNoQuorum(responses.count, highest)
+        }
+        for position in lagging {
+            writes[position] = .sent(version: newest.version)
+        }
         version = newest.version
         return .write(stamp, to: lagging)
     }
@@ -156,9 +203,13 @@ package struct QuorumRead: Sendable {
 
     private mutating func queryMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .queried }
-        if waiting >= count { return .wait }
+        if waiting >= count {
+            return .wait
+        }
         let more = voters.replaceMatches(of: .idle, with: .queried, limit: count - waiting)
-        if more.isEmpty { return waiting > 0 ? .wait : otherwise }
+        if more.isEmpty {
+            return waiting > 0 ? .wait : otherwise
+        }
         return .query(more)
     }
 }

@@ -12,7 +12,9 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
         guard (1...Placement.ranksMax).contains(copies), (1...copies).contains(readFrom), (1...copies).contains(ackedBy),
             readFrom + ackedBy > copies
         else { return nil }
-        (self.copies, self.readFrom, self.ackedBy) = (copies, readFrom, ackedBy)
+        self.copies = copies
+        self.readFrom = readFrom
+        self.ackedBy = ackedBy
     }
 
     /// The number of voters needed to both read and write. A read starts by querying this many voters.
@@ -20,7 +22,9 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
 
     /// Returns how many voters of an old list must stop voting before the new voters may start. `count` is the size of the old list. The
     /// voters that remain must be too few to read or write. The result is also a majority, so any two groups of that size overlap.
-    package func sealQuorum(of count: Int) -> Int { max(count - min(readFrom, ackedBy) + 1, count / 2 + 1) }
+    package func sealQuorum(of count: Int) -> Int {
+        max(count - min(readFrom, ackedBy) + 1, count / 2 + 1)
+    }
 
     /// The number of voters that must know a load's lease before the loader starts. A later write first asks R voters for their stamps, and
     /// at least one of them knows the lease. The write therefore gets a higher stamp, so the loaded value cannot overwrite it.
@@ -68,14 +72,20 @@ package struct VoterList: Hashable, Sendable {
     package var closingPlacements: [UInt64]
 
     package init(
-        voters: [PeerID], since: UInt64 = 0, adoptedAt: UInt64 = 0, votedPlacements: [UInt64] = [], votedAt: [UInt64] = [],
+        voters: [PeerID],
+        since: UInt64 = 0,
+        adoptedAt: UInt64 = 0,
+        votedPlacements: [UInt64] = [],
+        votedAt: [UInt64] = [],
         closingPlacements: [UInt64] = []
     ) {
         self.voters = voters.sorted()
         votersSum = voters.reduce(0) { $0 &+ $1.low }
-        (self.since, self.adoptedAt, self.votedPlacements, self.votedAt, self.closingPlacements) = (
-            since, adoptedAt, votedPlacements, votedAt, closingPlacements
-        )
+        self.since = since
+        self.adoptedAt = adoptedAt
+        self.votedPlacements = votedPlacements
+        self.votedAt = votedAt
+        self.closingPlacements = closingPlacements
     }
 
     /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
@@ -86,16 +96,22 @@ package struct VoterList: Hashable, Sendable {
         ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closingPlacements.last ?? 0) &+ (votedAt.last ?? 0)
     }
 
-    package func hash(into hasher: inout Hasher) { hasher.combine(fingerprint) }
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(fingerprint)
+    }
 
-    mutating func merge(since other: UInt64) { since = since == 0 || other == 0 ? 0 : max(since, other) }
+    mutating func merge(since other: UInt64) {
+        since = since == 0 || other == 0 ? 0 : max(since, other)
+    }
 }
 
 /// The open voter lists of one slot. Lists with the same voters are merged, because they would close at the same time.
 package struct OpenLists: Hashable, Sendable {
     package private(set) var lists: [VoterList] = []
 
-    package init(_ lists: [VoterList] = []) { self.lists = lists }
+    package init(_ lists: [VoterList] = []) {
+        self.lists = lists
+    }
 
     package var isEmpty: Bool { lists.isEmpty }
 
@@ -108,18 +124,26 @@ package struct OpenLists: Hashable, Sendable {
         guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
             // Copy the reported list instead of building a new one. All slots then share its arrays, which makes comparisons cheap.
             var received = list
-            (received.adoptedAt, received.votedPlacements, received.votedAt) = (0, [], [])
+            received.adoptedAt = 0
+            received.votedPlacements = []
+            received.votedAt = []
             lists.append(received)
             return true
         }
         lists[position].merge(since: list.since)
-        if lists[position].closingPlacements.isEmpty { return false }
+        if lists[position].closingPlacements.isEmpty {
+            return false
+        }
         let known = lists[position].closingPlacements
-        if known == list.closingPlacements, known.count <= VoterList.placementsMax { return false }
+        if known == list.closingPlacements, known.count <= VoterList.placementsMax {
+            return false
+        }
         var closers: [UInt64] = []
         if !list.closingPlacements.isEmpty {
             closers = known + list.closingPlacements.filter { !known.contains($0) }
-            if closers.count > VoterList.placementsMax { closers = [] }
+            if closers.count > VoterList.placementsMax {
+                closers = []
+            }
         }
         lists[position].closingPlacements = closers
         return closers != known
@@ -130,7 +154,12 @@ package struct OpenLists: Hashable, Sendable {
     ///   - votedAt: The time of this peer's last vote under that placement, or `nil` if it did not vote.
     ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
     mutating func leave(
-        _ voters: [PeerID], adoptedAt: UInt64, since: UInt64, _ placement: UInt64, votedAt: UInt64?, shared: inout Set<VoterList>
+        _ voters: [PeerID],
+        adoptedAt: UInt64,
+        since: UInt64,
+        _ placement: UInt64,
+        votedAt: UInt64?,
+        shared: inout Set<VoterList>
     ) {
         let since = max(since, votedAt ?? 0)
         var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
@@ -150,10 +179,14 @@ package struct OpenLists: Hashable, Sendable {
         lists.append(shared.insert(list).memberAfterInsert)
     }
 
-    mutating func dropUnvoted() { lists.removeAll { $0.votedPlacements.isEmpty } }
+    mutating func dropUnvoted() {
+        lists.removeAll { $0.votedPlacements.isEmpty }
+    }
 
     /// Records that the placements in `closers` replaced these lists (see ``VoterList/closingPlacements``).
     mutating func close(by closers: [UInt64]) {
-        for position in lists.indices { lists[position].closingPlacements = closers }
+        for position in lists.indices {
+            lists[position].closingPlacements = closers
+        }
     }
 }

@@ -20,8 +20,19 @@ package struct QuorumWrite: Sendable {
         case unstorable(Stamp)
     }
 
-    private enum Voter: Sendable { case idle, queried, failed, answered }
-    private enum Ack: Sendable { case none, refused, unstorable, acknowledged }
+    private enum Voter: Sendable {
+        case idle
+        case queried
+        case failed
+        case answered
+    }
+
+    private enum Ack: Sendable {
+        case none
+        case refused
+        case unstorable
+        case acknowledged
+    }
 
     private let quorumSizes: QuorumSizes
     private var voters: [Voter]
@@ -50,21 +61,37 @@ package struct QuorumWrite: Sendable {
         voters[voter] = .failed
     }
 
-    package mutating func setStamp(_ stamp: Stamp) { self.stamp = self.stamp ?? stamp }
+    package mutating func setStamp(_ stamp: Stamp) {
+        self.stamp = self.stamp ?? stamp
+    }
 
     /// Records that a voter has stored the write or has a newer entry.
-    package mutating func acked(_ voter: Int) { if acks.indices.contains(voter) { acks[voter] = .acknowledged } }
+    package mutating func acked(_ voter: Int) {
+        if acks.indices.contains(voter) {
+            acks[voter] = .acknowledged
+        }
+    }
 
     /// Records that a voter has rejected the write, but may accept a retry.
-    package mutating func refused(_ voter: Int) { note(.refused, voter) }
+    package mutating func refused(_ voter: Int) {
+        note(.refused, voter)
+    }
 
     /// Records that a voter's watermark has reached the write's stamp. Retries reuse that stamp, so the voter can never store the write.
-    package mutating func recordUnstorable(_ voter: Int) { note(.unstorable, voter) }
+    package mutating func recordUnstorable(_ voter: Int) {
+        note(.unstorable, voter)
+    }
 
-    private mutating func note(_ ack: Ack, _ voter: Int) { if acks.indices.contains(voter), acks[voter] == .none { acks[voter] = ack } }
+    private mutating func note(_ ack: Ack, _ voter: Int) {
+        if acks.indices.contains(voter), acks[voter] == .none {
+            acks[voter] = ack
+        }
+    }
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
-    package mutating func queryRemainingVoters() -> [Int] { stamp == nil ? voters.replaceMatches(of: .idle, with: .queried) : [] }
+    package mutating func queryRemainingVoters() -> [Int] {
+        stamp == nil ? voters.replaceMatches(of: .idle, with: .queried) : []
+    }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
@@ -74,17 +101,28 @@ package struct QuorumWrite: Sendable {
                 isWritten = true
                 return .write(stamp)
             }
-            let ackCount = acks.count { $0 == .acknowledged }, unstorable = acks.count { $0 == .unstorable }
-            if ackCount >= quorumSizes.ackedBy { return .done(stamp) }
-            if acks.count - unstorable < quorumSizes.ackedBy { return .unstorable(stamp) }
+            let ackCount = acks.count { $0 == .acknowledged }
+            let unstorable = acks.count { $0 == .unstorable }
+            if ackCount >= quorumSizes.ackedBy {
+                return .done(stamp)
+            }
+            if acks.count - unstorable < quorumSizes.ackedBy {
+                return .unstorable(stamp)
+            }
             return ackCount + acks.count { $0 == .none } < quorumSizes.ackedBy ? .noQuorum : .wait
         }
         let responseCount = voters.count { $0 == .answered }
-        if responseCount >= quorumSizes.readFrom { return .makeStamp(above: highest) }
+        if responseCount >= quorumSizes.readFrom {
+            return .makeStamp(above: highest)
+        }
         let waiting = voters.count { $0 == .queried }
-        if responseCount + waiting >= quorumSizes.readFrom { return .wait }
+        if responseCount + waiting >= quorumSizes.readFrom {
+            return .wait
+        }
         let more = voters.replaceMatches(of: .idle, with: .queried, limit: quorumSizes.readFrom - responseCount - waiting)
-        if more.isEmpty { return waiting > 0 ? .wait : .noQuorum }
+        if more.isEmpty {
+            return waiting > 0 ? .wait : .noQuorum
+        }
         return .query(more)
     }
 }

@@ -12,13 +12,18 @@ struct SlotQueue: Sendable {
 
     var remaining: ArraySlice<Slot> { slots[first...] }
 
-    mutating func append(_ slot: Slot) { slots.append(slot) }
+    mutating func append(_ slot: Slot) {
+        slots.append(slot)
+    }
 
     /// - Complexity: O(queued slots).
     mutating func remove(_ removed: SlotSet) {
         guard let next = remaining.first, remaining.contains(where: { removed.contains($0) }) else { return }
-        (slots, first) = (remaining.filter { !removed.contains($0) }, 0)
-        if removed.contains(next) { bucket = 0 }
+        slots = remaining.filter { !removed.contains($0) }
+        first = 0
+        if removed.contains(next) {
+            bucket = 0
+        }
         call = nil  // Ignore the batch in flight, because it may no longer match the head of the queue.
     }
 
@@ -27,9 +32,14 @@ struct SlotQueue: Sendable {
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let requested = request.slots
         guard count > 0 || next > request.bucket, count <= requested.count else { return false }
-        for slot in requested.prefix(count) where remaining.first == slot { first += 1 }
+        for slot in requested.prefix(count) where remaining.first == slot {
+            first += 1
+        }
         bucket = count < requested.count && remaining.first == requested[count] ? next : 0
-        if first == slots.count { (slots, first) = ([], 0) }
+        if first == slots.count {
+            slots = []
+            first = 0
+        }
         return true
     }
 }

@@ -32,9 +32,11 @@ extension VoterMachine {
     private func summary(of list: VoterList, _ slot: Slot) -> ListSummary {
         var summary = ListSummary()
         for peer in list.voters {
-            let own: VoterList?, discardedAt: UInt64
+            let own: VoterList?
+            let discardedAt: UInt64
             if peer == me {
-                (own, discardedAt) = (list, self.discardedAt[slot.index])
+                own = list
+                discardedAt = self.discardedAt[slot.index]
             } else {
                 guard let peerState = responses[peer], peerState.sealed.contains(slot) else { continue }
                 own = peerState.reportedLists(list, slot)
@@ -43,7 +45,9 @@ extension VoterMachine {
             guard discardedAt <= own?.adoptedAt ?? 0 else {
                 // The peer's discard time is later than the time at which it joined this list. A real discard also drops the list. So if
                 // the peer still reports the list, ``SlotsSince`` has only rounded the discard time up, and the peer is not counted.
-                if own?.adoptedAt ?? 0 == 0 { summary.discardedCount += 1 }
+                if own?.adoptedAt ?? 0 == 0 {
+                    summary.discardedCount += 1
+                }
                 continue
             }
             summary.left.append(peer)
@@ -54,7 +58,9 @@ extension VoterMachine {
             let isTimed = own.votedAt.count == own.votedPlacements.count
             for (vote, placement) in own.votedPlacements.enumerated() {
                 let position = summary.voted.firstIndex { $0.placement == placement } ?? summary.voted.count
-                if position == summary.voted.count { summary.voted.append(PlacementVotes(placement: placement)) }
+                if position == summary.voted.count {
+                    summary.voted.append(PlacementVotes(placement: placement))
+                }
                 summary.voted[position].voters.append(peer)
                 guard isTimed, own.votedAt[vote] > 0 else { continue }
                 summary.voted[position].voteTimes.append((peer, own.votedAt[vote], vote == own.votedPlacements.count - 1))
@@ -82,29 +88,42 @@ extension VoterMachine {
     /// recovers the writes of any forgotten list, because a peer had those writes when it voted again.
     func decide(_ slot: Slot) -> Decision {
         let decision = decide(slot, byEarlierVotes: false)
-        if case .wait = decision { return self.decide(slot, byEarlierVotes: true) }
+        if case .wait = decision {
+            return self.decide(slot, byEarlierVotes: true)
+        }
         return decision
     }
 
     private func decide(_ slot: Slot, byEarlierVotes: Bool) -> Decision {
         let open = lists[slot.index].lists
         let summaries = open.map { self.summary(of: $0, slot) }
-        var closed: [UInt64] = [], latest: UInt64 = 0, witnesses: [PeerID] = []
+        var closed: [UInt64] = []
+        var latest: UInt64 = 0
+        var witnesses: [PeerID] = []
         for (list, summary) in zip(open, summaries) {
             for voted in summary.voted where voted.voters.count >= quorum(list) {
                 closed.append(voted.placement)
                 let timed = voted.voteTimes.filter { byEarlierVotes || $0.isLast }
                 guard timed.count >= quorum(list), let at = timed.map(\.at).min(), at > latest else { continue }
-                (latest, witnesses) = (at, timed.prefix(quorum(list)).map(\.peer))
+                latest = at
+                witnesses = timed.prefix(quorum(list)).map(\.peer)
             }
         }
         let currentQuorum = quorumSizes.sealQuorum(of: voters(slot).count)
-        func needsFetch(_ peer: PeerID) -> Bool { peer != me && responses[peer]?.empty.contains(slot) != true }
-        var (fetchFrom, isFullMerge, hasOpenList) = ([PeerID](), true, false)
+        func needsFetch(_ peer: PeerID) -> Bool {
+            peer != me && responses[peer]?.empty.contains(slot) != true
+        }
+        var fetchFrom = [PeerID]()
+        var isFullMerge = true
+        var hasOpenList = false
         for (list, summary) in zip(open, summaries) {
             let quorum = quorum(list)
-            if summary.nonVoterCount >= quorum || (list.since != 0 && list.since < latest) { continue }
-            if !list.closingPlacements.isEmpty, list.closingPlacements.allSatisfy({ closed.contains($0) }) { continue }
+            if summary.nonVoterCount >= quorum || (list.since != 0 && list.since < latest) {
+                continue
+            }
+            if !list.closingPlacements.isEmpty, list.closingPlacements.allSatisfy({ closed.contains($0) }) {
+                continue
+            }
             guard summary.left.count + summary.discardedCount >= quorum else { return .wait }
             hasOpenList = true
             let votedQuorums = summary.voted.lazy.map(\.voters).filter { $0.count >= quorum }
@@ -116,11 +135,15 @@ extension VoterMachine {
                     isFullMerge = false
                     continue
                 }
-                for peer in peers.prefix(quorum) where needsFetch(peer) && !fetchFrom.contains(peer) { fetchFrom.append(peer) }
+                for peer in peers.prefix(quorum) where needsFetch(peer) && !fetchFrom.contains(peer) {
+                    fetchFrom.append(peer)
+                }
             }
         }
         if byEarlierVotes {
-            for peer in witnesses where needsFetch(peer) && !fetchFrom.contains(peer) { fetchFrom.append(peer) }
+            for peer in witnesses where needsFetch(peer) && !fetchFrom.contains(peer) {
+                fetchFrom.append(peer)
+            }
             hasOpenList = hasOpenList || !witnesses.isEmpty
         }
         return hasOpenList ? .fetch(fetchFrom, isFullMerge: isFullMerge) : .noEarlierVotes
@@ -152,5 +175,7 @@ extension VoterMachine {
         }
     }
 
-    private func quorum(_ list: VoterList) -> Int { quorumSizes.sealQuorum(of: list.voters.count) }
+    private func quorum(_ list: VoterList) -> Int {
+        quorumSizes.sealQuorum(of: list.voters.count)
+    }
 }

@@ -8,7 +8,9 @@ extension VoterMachine {
         queryAt = now + configuration.queryInterval
         var queries = SortedMap<PeerID, SlotSet>()
         for slot in slotsAwaitingCleanup.slots {
-            for peer in finish(slot, &effects) where present.contains(peer) { queries.insert(slot, for: peer) }
+            for peer in finish(slot, &effects) where present.contains(peer) {
+                queries.insert(slot, for: peer)
+            }
         }
         for (peer, slots) in queries where !isQuerying(peer) {
             for part in slots.slots.slices(of: Seal.slotsMax).map(SlotSet.init) {
@@ -18,7 +20,13 @@ extension VoterMachine {
     }
 
     private func isQuerying(_ peer: PeerID) -> Bool {
-        calls.values.contains { if case .query(peer, _) = $0 { true } else { false } }  // The order does not matter.
+        calls.values.contains {
+            if case .query(peer, _) = $0 {
+                true
+            } else {
+                false
+            }
+        }  // The order does not matter.
     }
 
     /// The slots for which this peer still has old entries or old voter lists. Both are dropped when all of the slot's voters are voting.
@@ -32,7 +40,11 @@ extension VoterMachine {
         let voters = voters(slot)
         let nonVoting = voters.filter { $0 != me && responses[$0]?.voting.contains(slot) != true }
         if nonVoting.isEmpty, !voters.isEmpty {
-            if voting.contains(slot) { close(slot) } else { discard(slot, &effects) }
+            if voting.contains(slot) {
+                close(slot)
+            } else {
+                discard(slot, &effects)
+            }
         }
         return nonVoting
     }
@@ -40,7 +52,9 @@ extension VoterMachine {
     mutating func queryAnswered(by peer: PeerID, requested slots: SlotSet, _ response: Response, _ effects: inout [Effect]) {
         guard case .sealed(let response) = response else { return }
         responses.change(peer, default: PeerResponses()) { $0.voting.formUnion(response.voting.intersection(slots)) }
-        for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots { finish(slot, &effects) }
+        for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots {
+            finish(slot, &effects)
+        }
     }
 
     /// Drops a slot's old voter lists. All current voters are voting, so no future seal will ask about those lists.

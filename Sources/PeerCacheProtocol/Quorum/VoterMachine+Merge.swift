@@ -5,13 +5,19 @@ internal import PeerCacheCore
 extension VoterMachine {
     /// Fetches the slot from these peers. This peer starts voting after it has merged the data from all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID]) {
-        if peers.isEmpty { return vote(slot) }
+        if peers.isEmpty {
+            return vote(slot)
+        }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)
-        for peer in peers { sources.change(peer, default: SlotQueue()) { $0.append(slot) } }
+        for peer in peers {
+            sources.change(peer, default: SlotQueue()) { $0.append(slot) }
+        }
     }
 
     mutating func stopFetching(_ slots: SlotSet) {
-        for slot in slots.slots { sourcesLeft[slot.index] = 0 }
+        for slot in slots.slots {
+            sourcesLeft[slot.index] = 0
+        }
         sources.updateAll { _, queue in queue.remove(slots) }
     }
 
@@ -32,10 +38,15 @@ extension VoterMachine {
         sources.change(peer) { $0.call = nil }
         guard case .pulled(let count, let next, _) = response,
             sources.change(peer, { $0.finish(request, count: count, next: next) }) == true
-        else { return _ = sources.change(peer) { $0.retryAt = now + configuration.retryAfter } }
+        else {
+            _ = sources.change(peer) { $0.retryAt = now + configuration.retryAfter }
+            return
+        }
         for slot in request.slots.prefix(count) where sourcesLeft[slot.index] > 0 {
             sourcesLeft[slot.index] -= 1
-            if sourcesLeft[slot.index] == 0 { vote(slot) }
+            if sourcesLeft[slot.index] == 0 {
+                vote(slot)
+            }
         }
     }
 }

@@ -82,10 +82,14 @@ package struct VoterMachine: Sendable {
         /// dictionary is never iterated.
         private var reportedLists: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
 
-        func discardedAt(_ slot: Slot) -> UInt64 { times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0 }
+        func discardedAt(_ slot: Slot) -> UInt64 {
+            times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0
+        }
 
         mutating func note(_ discardTimes: [SlotsSince], of slots: SlotSet) {
-            for position in times.indices { times[position].slots.subtract(slots) }
+            for position in times.indices {
+                times[position].slots.subtract(slots)
+            }
             times.removeAll { $0.slots.isEmpty }
             times.append((slots, discardTimes))
         }
@@ -99,11 +103,15 @@ package struct VoterMachine: Sendable {
             var same = reportedLists.removeValue(forKey: sum) ?? []
             for position in same.indices where same[position].list.voters == open.list.voters {
                 // Remove the slots one by one. Most lists have few slots, so this is faster than subtracting a whole `SlotSet`.
-                for slot in open.slots { same[position].slots.remove(slot) }
+                for slot in open.slots {
+                    same[position].slots.remove(slot)
+                }
             }
             same.removeAll { $0.slots.isEmpty }
             if let position = same.firstIndex(where: { $0.list == open.list }) {
-                for slot in open.slots { same[position].slots.insert(slot) }
+                for slot in open.slots {
+                    same[position].slots.insert(slot)
+                }
             } else {
                 same.append((open.list, SlotSet(open.slots)))
             }
@@ -118,7 +126,9 @@ package struct VoterMachine: Sendable {
     }
 
     package init(_ configuration: VoterConfiguration, quorumSizes: QuorumSizes, me: PeerID) {
-        (self.configuration, self.quorumSizes, self.me) = (configuration, quorumSizes, me)
+        self.configuration = configuration
+        self.quorumSizes = quorumSizes
+        self.me = me
         lists = Array(repeating: OpenLists(), count: configuration.slotRange.upperBound)
         discardedAt = Array(repeating: 0, count: configuration.slotRange.upperBound)
         sourcesLeft = Array(repeating: 0, count: configuration.slotRange.upperBound)
@@ -137,8 +147,10 @@ package struct VoterMachine: Sendable {
         now = max(now, time)
         let before = voting
         switch input {
-        case .placement(let placement, let present): replace(by: placement, present: present, &effects)
-        case .answered(let id, let response): answered(id, response, &effects)
+        case .placement(let placement, let present):
+            replace(by: placement, present: present, &effects)
+        case .answered(let id, let response):
+            answered(id, response, &effects)
         case .tick:
             resetUnavailableSlots(&effects)
             repeatSeals()
@@ -146,10 +158,19 @@ package struct VoterMachine: Sendable {
         }
         sendSeals(&effects)
         fetch(&effects)
-        if nonVotingCount == 0, voting != before { queryAt = nil }
+        if nonVotingCount == 0, voting != before {
+            queryAt = nil
+        }
         query(&effects)
-        let isNew = if case .placement = input { true } else { false }
-        if isNew || voting != before { effects.append(.votes(voting)) }
+        let isNew =
+            if case .placement = input {
+                true
+            } else {
+                false
+            }
+        if isNew || voting != before {
+            effects.append(.votes(voting))
+        }
     }
 
     /// The number of slots for which this peer is a voter but is not voting yet.
@@ -165,7 +186,9 @@ package struct VoterMachine: Sendable {
     /// Whether the machine needs a tick every few milliseconds.
     package var isBusy: Bool { nonVotingCount > 0 }
 
-    func voters(_ slot: Slot) -> [PeerID] { placement.peers(of: slot, copies: quorumSizes.copies) }
+    func voters(_ slot: Slot) -> [PeerID] {
+        placement.peers(of: slot, copies: quorumSizes.copies)
+    }
 
     mutating func call(_ request: Request, of peer: PeerID, as call: Call, _ effects: inout [Effect]) {
         lastCall += 1
@@ -175,10 +198,14 @@ package struct VoterMachine: Sendable {
 
     private mutating func answered(_ id: CallID, _ response: Response, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
-        case .seal(let peer, let slots): sealAnswered(by: peer, requested: slots, response, &effects)
-        case .query(let peer, let slots): queryAnswered(by: peer, requested: slots, response, &effects)
-        case .pull(let peer, let request): pulled(id, from: peer, request: request, response)
-        case nil: break  // The call was made under an earlier placement.
+        case .seal(let peer, let slots):
+            sealAnswered(by: peer, requested: slots, response, &effects)
+        case .query(let peer, let slots):
+            queryAnswered(by: peer, requested: slots, response, &effects)
+        case .pull(let peer, let request):
+            pulled(id, from: peer, request: request, response)
+        case nil:
+            break  // The call was made under an earlier placement.
         }
     }
 
@@ -186,7 +213,9 @@ package struct VoterMachine: Sendable {
 
     private mutating func replace(by next: Placement, present: [PeerID], _ effects: inout [Effect]) {
         self.present = present
-        if next.digest == placement.digest, !placement.isEmpty { return }
+        if next.digest == placement.digest, !placement.isEmpty {
+            return
+        }
         let index = next.index(of: me)
         let closers = [placement.digest]
         var shared = Set<VoterList>()  // Used only for lookups.
@@ -202,8 +231,10 @@ package struct VoterMachine: Sendable {
             effects.append(.adopt(slot))
         }
         placement = next
-        (adoptedAt, placementChangedAt) = (now.hlc, now)
-        (since, votedAt) = (adoptedAt, 0)
+        adoptedAt = now.hlc
+        placementChangedAt = now
+        since = adoptedAt
+        votedAt = 0
         resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
         voting = SlotSet()
@@ -219,7 +250,9 @@ package struct VoterMachine: Sendable {
         sources = SortedMap()
         sourcesLeft = [UInt8](repeating: 0, count: configuration.slotRange.upperBound)
         pendingSeals = SortedMap()
-        for slot in configuration.slots where assignedSlots.contains(slot) { reconsider(slot, &effects) }
+        for slot in configuration.slots where assignedSlots.contains(slot) {
+            reconsider(slot, &effects)
+        }
     }
 
     /// Leaves the slot's current voter list. The list is recorded as open if this peer voted in it, or if another peer may have done so.
@@ -227,13 +260,21 @@ package struct VoterMachine: Sendable {
         let isVoting = voting.contains(slot)
         if isVoting {
             // If this peer has every earlier write, only the lists in which it voted still matter.
-            if fullyMergedSlots.contains(slot) { lists[slot.index].dropUnvoted() }
+            if fullyMergedSlots.contains(slot) {
+                lists[slot.index].dropUnvoted()
+            }
             lists[slot.index].close(by: closers)
         }
         guard isVoting || sealedByOthers.contains(slot) else { return }
         slotsWithLists.insert(slot)
         lists[slot.index].leave(
-            voters(slot), adoptedAt: adoptedAt, since: since, placement.digest, votedAt: isVoting ? votedAt : nil, shared: &shared)
+            voters(slot),
+            adoptedAt: adoptedAt,
+            since: since,
+            placement.digest,
+            votedAt: isVoting ? votedAt : nil,
+            shared: &shared
+        )
     }
 
     // MARK: Responding to seals
@@ -242,7 +283,9 @@ package struct VoterMachine: Sendable {
     package mutating func answer(_ seal: Seal) -> SealResponse? {
         guard seal.placement == placement.digest else { return nil }
         var response = SealResponse(voting: voting.intersection(seal.slots))
-        if seal.isQuery { return response }
+        if seal.isQuery {
+            return response
+        }
         guard recordSeal(seal) else { return nil }
         since = max(since, seal.since)
         response.since = since
@@ -262,18 +305,26 @@ package struct VoterMachine: Sendable {
     private mutating func recordSeal(_ seal: Seal) -> Bool {
         for open in seal.lists {
             for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {
-                if lists[slot.index][open.list.voters] == nil, !voting.contains(slot) { return false }
+                if lists[slot.index][open.list.voters] == nil, !voting.contains(slot) {
+                    return false
+                }
             }
         }
         let canBootstrap = present.count + 1 >= configuration.minimumPeers
-        if canBootstrap { sealedByOthers.formUnion(seal.slots.subtracting(previouslyVotedSlots)) }
+        if canBootstrap {
+            sealedByOthers.formUnion(seal.slots.subtracting(previouslyVotedSlots))
+        }
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {
                 sealedByOthers.insert(slot)
-                if voting.contains(slot) { continue }
+                if voting.contains(slot) {
+                    continue
+                }
                 slotsWithLists.insert(slot)
-                if lists[slot.index].merge(open.list), assignedSlots.contains(slot) { changed.insert(slot) }
+                if lists[slot.index].merge(open.list), assignedSlots.contains(slot) {
+                    changed.insert(slot)
+                }
             }
         }
         listsChanged(changed)

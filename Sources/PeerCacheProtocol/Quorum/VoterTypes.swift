@@ -57,7 +57,11 @@ package struct Seal: Hashable, Sendable {
     package var isQuery: Bool
 
     package init(placement: UInt64, slots: SlotSet, lists: [OpenList] = [], since: UInt64 = 0, isQuery: Bool = false) {
-        (self.placement, self.slots, self.lists, self.since, self.isQuery) = (placement, slots, lists, since, isQuery)
+        self.placement = placement
+        self.slots = slots
+        self.lists = lists
+        self.since = since
+        self.isQuery = isQuery
     }
 }
 
@@ -66,7 +70,10 @@ package struct OpenList: Hashable, Sendable {
     package var list: VoterList
     package var slots: [Slot]
 
-    package init(list: VoterList, slots: [Slot]) { (self.list, self.slots) = (list, slots) }
+    package init(list: VoterList, slots: [Slot]) {
+        self.list = list
+        self.slots = slots
+    }
 }
 
 /// The response to a ``Seal``. By responding, a peer promises never to vote under a placement earlier than the seal's.
@@ -87,7 +94,9 @@ package struct SealResponse: Hashable, Sendable {
     package var empty = SlotSet()
 
     package init(voting: SlotSet = .init(), lists: [OpenList] = [], discardTimes: [SlotsSince] = []) {
-        (self.voting, self.lists, self.discardTimes) = (voting, lists, discardTimes)
+        self.voting = voting
+        self.lists = lists
+        self.discardTimes = discardTimes
     }
 }
 
@@ -111,7 +120,9 @@ package struct VoterConfiguration: Hashable, Sendable {
     /// The slots that the machine manages. Only simulations use a smaller range, because they have few keys.
     package var slotRange = 0..<Slot.count
 
-    package init(minimumPeers: Int) { self.minimumPeers = minimumPeers }
+    package init(minimumPeers: Int) {
+        self.minimumPeers = minimumPeers
+    }
 
     var slots: some Sequence<Slot> { slotRange.lazy.compactMap { Slot(index: $0) } }
 }

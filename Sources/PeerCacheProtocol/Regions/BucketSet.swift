@@ -8,7 +8,11 @@ package struct BucketSet: Hashable, Sendable {
 
     package init() {}
 
-    package init(_ buckets: some Sequence<BucketIndex>) { for bucket in buckets { insert(bucket) } }
+    package init(_ buckets: some Sequence<BucketIndex>) {
+        for bucket in buckets {
+            insert(bucket)
+        }
+    }
 
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count == Self.byteCount else { return nil }
@@ -25,12 +29,18 @@ package struct BucketSet: Hashable, Sendable {
 
     package var isEmpty: Bool { slots.allSatisfy(\.isEmpty) }
 
-    package func contains(_ bucket: BucketIndex) -> Bool { slots[bucket.index % BucketIndex.perSlot].contains(Slot(containing: bucket)) }
+    package func contains(_ bucket: BucketIndex) -> Bool {
+        slots[bucket.index % BucketIndex.perSlot].contains(Slot(containing: bucket))
+    }
 
-    package mutating func insert(_ bucket: BucketIndex) { slots[bucket.index % BucketIndex.perSlot].insert(Slot(containing: bucket)) }
+    package mutating func insert(_ bucket: BucketIndex) {
+        slots[bucket.index % BucketIndex.perSlot].insert(Slot(containing: bucket))
+    }
 
     package mutating func formUnion(_ other: BucketSet) {
-        for offset in slots.indices { slots[offset].formUnion(other.slots[offset]) }
+        for offset in slots.indices {
+            slots[offset].formUnion(other.slots[offset])
+        }
     }
 
     package func union(_ other: BucketSet) -> BucketSet {
@@ -41,7 +51,9 @@ package struct BucketSet: Hashable, Sendable {
 
     package func intersection(_ others: SlotSet) -> BucketSet {
         var result = self
-        for offset in slots.indices { result.slots[offset] = slots[offset].intersection(others) }
+        for offset in slots.indices {
+            result.slots[offset] = slots[offset].intersection(others)
+        }
         return result
     }
 

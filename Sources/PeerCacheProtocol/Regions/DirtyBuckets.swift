@@ -4,9 +4,13 @@ package import PeerCacheCore
 /// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All
 /// times are milliseconds.
 package struct DirtyBuckets: Sendable {
-    private var pending = BucketSet(), nextRepeat = BucketSet(), laterRepeat = BucketSet()
+    private var pending = BucketSet()
+    private var nextRepeat = BucketSet()
+    private var laterRepeat = BucketSet()
     /// `pendingSince` is the time at which the first bucket was added to ``pending``. The other two say when the repeats are due.
-    private var pendingSince: Int64 = 0, nextRepeatAt = Int64.max, laterRepeatAt = Int64.max
+    private var pendingSince: Int64 = 0
+    private var nextRepeatAt = Int64.max
+    private var laterRepeatAt = Int64.max
     /// The buckets in flight. Those in `new` are being sent for the first time, and those in `old` for the second time.
     private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
     /// A bucket's second invalidation waits longer if its first invalidation was late. This is the limit on that wait.
@@ -23,11 +27,17 @@ package struct DirtyBuckets: Sendable {
     }
 
     /// Whether the bucket still needs its first invalidation.
-    package func isDirty(_ bucket: BucketIndex) -> Bool { pending.contains(bucket) || inFlight?.new.contains(bucket) == true }
+    package func isDirty(_ bucket: BucketIndex) -> Bool {
+        pending.contains(bucket) || inFlight?.new.contains(bucket) == true
+    }
 
     package mutating func markDirty(_ buckets: BucketSet, at now: Int64) {
-        if buckets.isEmpty { return }
-        if pending.isEmpty { pendingSince = now }
+        if buckets.isEmpty {
+            return
+        }
+        if pending.isEmpty {
+            pendingSince = now
+        }
         pending.formUnion(buckets)
     }
 
@@ -35,10 +45,14 @@ package struct DirtyBuckets: Sendable {
     /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
     package mutating func take(at now: Int64) -> BucketSet? {
         guard inFlight == nil, !pending.isEmpty || now >= nextRepeatAt else { return nil }
-        var due = pending, old = BucketSet()
+        var due = pending
+        var old = BucketSet()
         if now >= nextRepeatAt {
             old = nextRepeat
-            (nextRepeat, nextRepeatAt, laterRepeat, laterRepeatAt) = (laterRepeat, laterRepeatAt, BucketSet(), .max)
+            nextRepeat = laterRepeat
+            nextRepeatAt = laterRepeatAt
+            laterRepeat = BucketSet()
+            laterRepeatAt = .max
             due.formUnion(old)
         }
         inFlight = (pending, pendingSince, old)
@@ -59,13 +73,17 @@ package struct DirtyBuckets: Sendable {
     ///   - delay: How long the first invalidation was delayed.
     ///   - lag: The same as in ``acknowledge(at:lag:)``.
     package mutating func scheduleRepeat(_ buckets: BucketSet, delay: Int64, lag: Int64, at now: Int64) {
-        if buckets.isEmpty { return }
+        if buckets.isEmpty {
+            return
+        }
         let time = now + max(lag, min(delay, Self.maxRepeatDelay))
         // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
         if nextRepeat.isEmpty || time == nextRepeatAt {
-            (nextRepeat, nextRepeatAt) = (nextRepeat.union(buckets), time)
+            nextRepeat = nextRepeat.union(buckets)
+            nextRepeatAt = time
         } else {
-            (laterRepeat, laterRepeatAt) = (laterRepeat.union(buckets), laterRepeat.isEmpty ? time : max(laterRepeatAt, time))
+            laterRepeatAt = laterRepeat.isEmpty ? time : max(laterRepeatAt, time)
+            laterRepeat = laterRepeat.union(buckets)
         }
     }
 
@@ -75,6 +93,8 @@ package struct DirtyBuckets: Sendable {
         inFlight = nil
         markDirty(lost.new, at: now)
         markDirty(lost.old, at: now)
-        if !lost.new.isEmpty { pendingSince = lost.since }
+        if !lost.new.isEmpty {
+            pendingSince = lost.since
+        }
     }
 }

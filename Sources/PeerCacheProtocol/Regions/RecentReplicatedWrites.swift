@@ -5,33 +5,46 @@ package import PeerCacheCore
 package struct RecentReplicatedWrites: Sendable {
     /// How often a new generation of records begins. This is longer than it takes to declare an unresponsive peer dead.
     package static let keepFor: Int64 = 15_000
+
     private struct Generation {
         var buckets = BucketSet()
         /// The slots that changed owners, by former owner.
         var moved = SortedMap<PeerID, SlotSet>()
     }
-    private var latest = Generation(), previous = Generation()
+
+    private var latest = Generation()
+    private var previous = Generation()
     private var rotatedAt: Int64 = 0
 
     package init() {}
 
     package var buckets: BucketSet { latest.buckets.union(previous.buckets) }
 
-    package mutating func insert(_ bucket: BucketIndex) { latest.buckets.insert(bucket) }
+    package mutating func insert(_ bucket: BucketIndex) {
+        latest.buckets.insert(bucket)
+    }
 
-    package mutating func moved(_ slot: Slot, from owner: PeerID) { latest.moved.insert(slot, for: owner) }
+    package mutating func moved(_ slot: Slot, from owner: PeerID) {
+        latest.moved.insert(slot, for: owner)
+    }
 
     /// Whether the slot recently had another owner, which may have written to it just before the move.
-    package func hasMoved(_ slot: Slot) -> Bool { [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } } }
+    package func hasMoved(_ slot: Slot) -> Bool {
+        [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } }
+    }
 
     /// Returns the buckets that departed owners may have written to. This includes the buckets of slots that moved to a new owner before
     /// this peer noticed the departure. Each owner's buckets are returned only once.
     package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
         for part in [latest.moved, previous.moved] {
-            for (owner, lost) in part where hasDeparted(owner) { slots.formUnion(lost) }
+            for (owner, lost) in part where hasDeparted(owner) {
+                slots.formUnion(lost)
+            }
         }
-        if slots.isEmpty { return BucketSet() }
+        if slots.isEmpty {
+            return BucketSet()
+        }
         latest.moved.removeAll { owner, _ in hasDeparted(owner) }
         previous.moved.removeAll { owner, _ in hasDeparted(owner) }
         return buckets.intersection(slots)
@@ -41,8 +54,12 @@ package struct RecentReplicatedWrites: Sendable {
     /// - Parameter keepsRecords: Whether to keep all records. Pass `true` while a region is unreachable, because it may lack older writes
     ///   too.
     package mutating func tick(at now: Int64, keepsRecords: Bool) {
-        if keepsRecords { rotatedAt = now }
+        if keepsRecords {
+            rotatedAt = now
+        }
         guard now - rotatedAt >= Self.keepFor else { return }
-        (previous, latest, rotatedAt) = (latest, Generation(), now)
+        previous = latest
+        latest = Generation()
+        rotatedAt = now
     }
 }

@@ -20,12 +20,19 @@ package struct BatchContext {
     package var evictsUnknownCaches: Bool
 
     package init(
-        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?, isReplica: @escaping (CacheIndex, Slot) -> Bool,
+        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?,
+        isReplica: @escaping (CacheIndex, Slot) -> Bool,
         isSourceAuthoritative: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
-        hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64, accepts: @escaping (Stamp) -> Bool, now: Tick,
+        hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64,
+        accepts: @escaping (Stamp) -> Bool,
+        now: Tick,
         evictsUnknownCaches: Bool = false
     ) {
-        (self.cache, self.isReplica, self.hash, self.accepts, self.now) = (cache, isReplica, hash, accepts, now)
+        self.cache = cache
+        self.isReplica = isReplica
+        self.hash = hash
+        self.accepts = accepts
+        self.now = now
         self.evictsUnknownCaches = evictsUnknownCaches
         self.isSourceAuthoritative = isSourceAuthoritative
     }
@@ -39,7 +46,9 @@ package struct BatchContext {
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
         return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
-            if let cache = caches[found.cache] { cacheWatermarks[cache] = found.stamp }
+            if let cache = caches[found.cache] {
+                cacheWatermarks[cache] = found.stamp
+            }
         }
     }
 
@@ -103,7 +112,11 @@ extension ByteStore {
     ///   - since: Entries that are older than this clock reading are omitted, because the requester already has them.
     ///   - name: Returns a cache's name on the wire.
     package func transferBatch(
-        _ request: PullRequest, now: Tick, withExpired: Bool = false, since: UInt64 = 0, name: (CacheIndex) -> [UInt8]
+        _ request: PullRequest,
+        now: Tick,
+        withExpired: Bool = false,
+        since: UInt64 = 0,
+        name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var batch = BatchBuilder()
         guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
@@ -115,25 +128,41 @@ extension ByteStore {
 
     /// Returns the values for ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
     private func fill(
-        _ batch: inout BatchBuilder, _ request: PullRequest, now: Tick, withExpired: Bool, since: UInt64, name: (CacheIndex) -> [UInt8]
+        _ batch: inout BatchBuilder,
+        _ request: PullRequest,
+        now: Tick,
+        withExpired: Bool,
+        since: UInt64,
+        name: (CacheIndex) -> [UInt8]
     ) -> (slots: Int, next: Int)? {
         var bucket = request.bucket
         for (position, slot) in request.slots.enumerated() {
             while bucket < BucketIndex.perSlot {
-                if batch.isFull { return (position, bucket) }
+                if batch.isFull {
+                    return (position, bucket)
+                }
                 if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
                     var cacheWatermarks: [(CacheIndex, Stamp)] = []
                     let bucketWatermark = readBucket(
-                        index, now: now, withExpired: withExpired, valueBytesMax: { batch.valueBytesMax },
+                        index,
+                        now: now,
+                        withExpired: withExpired,
+                        valueBytesMax: { batch.valueBytesMax },
                         cacheWatermark: { cacheWatermarks.append(($0, $1)) }
                     ) { id, key, info, value in
-                        if info.stamp.clock >= since { batch.add(id.cache, key, value, info) { name(id.cache) } }
+                        if info.stamp.clock >= since {
+                            batch.add(id.cache, key, value, info) { name(id.cache) }
+                        }
                     }
-                    guard let bucketWatermark else { return position == 0 ? nil : (position, 0) }
+                    guard let bucketWatermark else {
+                        return position == 0 ? nil : (position, 0)
+                    }
                     batch.end(index, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
                 }
                 bucket += 1
-                if request.isBucketOnly { return (1, 0) }
+                if request.isBucketOnly {
+                    return (1, 0)
+                }
             }
             bucket = 0
         }
@@ -149,15 +178,28 @@ extension ByteStore {
             return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
         case .tombstone:
             return applyTombstone(
-                id, entry.key.bytes, version: SourceVersion.read(entry.value), stamp: entry.stamp,
-                keepUntil: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds), now: now)
+                id,
+                entry.key.bytes,
+                version: SourceVersion.read(entry.value),
+                stamp: entry.stamp,
+                keepUntil: Tick(milliseconds: entry.stamp.milliseconds + ttlMilliseconds),
+                now: now
+            )
         case .value:
             return entry.tags.bytes.withUnsafeBytes { tags in
                 apply(
-                    id, entry.key.bytes, value: entry.value.bytes, tags: tags, stamp: entry.stamp,
-                    ttl: entry.ttlMilliseconds.map { .milliseconds(Int64(clamping: $0)) }, kind: .explicit, now: now)
+                    id,
+                    entry.key.bytes,
+                    value: entry.value.bytes,
+                    tags: tags,
+                    stamp: entry.stamp,
+                    ttl: entry.ttlMilliseconds.map { .milliseconds(Int64(clamping: $0)) },
+                    kind: .explicit,
+                    now: now
+                )
             }
-        case .deferred: return .discarded
+        case .deferred:
+            return .discarded
         }
     }
 
@@ -167,7 +209,10 @@ extension ByteStore {
     ///   - request: The request that the batch answers. Buckets of slots that were not requested are rejected.
     ///   - isPossiblyStale: If true, a local entry is dropped if the sender lacks it and has a watermark above its stamp.
     package func merge(
-        _ batch: UnsafeRawBufferPointer, request: PullRequest, isPossiblyStale: Bool, _ context: BatchContext
+        _ batch: UnsafeRawBufferPointer,
+        request: PullRequest,
+        isPossiblyStale: Bool,
+        _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
         let slots = Set(request.slots.map(\.index))  // Used only for lookups.
@@ -176,23 +221,33 @@ extension ByteStore {
             let localCaches = caches ?? cacheNames.map(context.cache)
             caches = localCaches
             let slot = Slot(containing: bucket.index)
-            guard slots.contains(slot.index), context.accepts(bucket) else { return result.refused += 1 }
-            let cacheWatermarks = context.watermarks(bucket, localCaches),
-                sourceWatermark = { (cache: CacheIndex) in
-                    context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
-                }
+            guard slots.contains(slot.index), context.accepts(bucket) else {
+                result.refused += 1
+                return
+            }
+            let cacheWatermarks = context.watermarks(bucket, localCaches)
+            let sourceWatermark = { (cache: CacheIndex) in
+                context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
+            }
             var sourceKeys: Set<OwnedKey> = []
             let deferredBefore = result.deferred.count
             for (entry, id) in context.entries(bucket, localCaches, refused: &result.refused) {
-                if isPossiblyStale { sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key))) }
+                if isPossiblyStale {
+                    sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key)))
+                }
                 merge(entry, id, context, &result)
             }
-            if isPossiblyStale { dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark) }
+            if isPossiblyStale {
+                dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark)
+            }
             let unknown = context.highestUnknownCacheStamp(bucket, localCaches)
-            if unknown > .zero { raiseWatermark(of: bucket.index, to: unknown) { _ in .zero } }
+            if unknown > .zero {
+                raiseWatermark(of: bucket.index, to: unknown) { _ in .zero }
+            }
             if result.deferred.count > deferredBefore {
                 result.watermarks.append(
-                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: sourceWatermark))
+                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: sourceWatermark)
+                )
             } else {
                 raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: sourceWatermark)
             }
@@ -201,7 +256,10 @@ extension ByteStore {
     }
 
     func merge(_ entry: WireEntry, _ id: KeyID, _ context: BatchContext, _ result: inout TransferBatchResult) {
-        if entry.kind != .deferred { return _ = take(entry, id, now: context.now) }
+        if entry.kind != .deferred {
+            _ = take(entry, id, now: context.now)
+            return
+        }
         let version = sourceVersion(entry.value, id.cache)
         if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: version) {
             let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
@@ -214,7 +272,10 @@ extension ByteStore {
     /// Returns the buckets whose summaries differ from the local ones. Buckets that cannot be compared count as equal.
     /// - Parameter isCompared: Returns whether to compare the entries that a cache has in a slot.
     package func differences(
-        from others: [BucketSummary], now: Tick, isComplete: (Slot) -> Bool, isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
+        from others: [BucketSummary],
+        now: Tick,
+        isComplete: (Slot) -> Bool,
+        isCompared: (CacheIndex, Slot) -> Bool = { _, _ in true }
     ) -> [BucketIndex] {
         others.compactMap { other in
             let slot = Slot(containing: other.index)
@@ -227,14 +288,19 @@ extension ByteStore {
     /// - Parameter send: Called with each local entry that is newer than the other replica's entry, or than its watermark if it has no
     ///   entry. The last argument holds the tags followed by the value (``EntryInfo/split(_:)``). The closure must not call the store.
     package func repair(
-        _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, _ context: BatchContext,
+        _ bucket: BucketIndex,
+        with batch: UnsafeRawBufferPointer,
+        _ context: BatchContext,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
         var remoteEntries: [OwnedKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
         _ = try PayloadDecoder.transferBatch(batch) { found, cacheNames in
-            guard found.index == bucket else { return result.refused += 1 }
+            guard found.index == bucket else {
+                result.refused += 1
+                return
+            }
             bucketWatermark = found.watermark
             for (entry, id) in context.entries(found, cacheNames.map(context.cache), refused: &result.refused) {
                 remoteEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
@@ -247,7 +313,9 @@ extension ByteStore {
                 return info.stamp > bucketWatermark ? send(id, key, info, content) : ()
             }
             let version = sourceVersion(info.split(content).value, id.cache)
-            if version != remote.version ? version > remote.version : info.stamp > remote.stamp { send(id, key, info, content) }
+            if version != remote.version ? version > remote.version : info.stamp > remote.stamp {
+                send(id, key, info, content)
+            }
         }
         return result
     }

@@ -16,20 +16,33 @@ extension ByteStore {
     ///   - modes: How to apply each slot. Buckets of other slots are ignored.
     ///   - isReloadable: Returns whether a cache's values come from a data source.
     package func apply(
-        batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode], isReloadable: (CacheIndex) -> Bool,
+        batch: UnsafeRawBufferPointer,
+        request: PullRequest,
+        modes: [Slot: BatchMode],
+        isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
-        var caches: [CacheIndex?]?, watermarks: [CacheIndex: Stamp] = [:]
+        var caches: [CacheIndex?]?
+        var watermarks: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
         (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
-            if caches == nil { for (name, stamp) in bucket.watermarks { if let cache = context.cache(name) { watermarks[cache] = stamp } } }
+            if caches == nil {
+                for (name, stamp) in bucket.watermarks {
+                    if let cache = context.cache(name) {
+                        watermarks[cache] = stamp
+                    }
+                }
+            }
             let localCaches = caches ?? cacheNames.map(context.cache)
             caches = localCaches
             listed.insert(bucket.index)
             let slot = Slot(containing: bucket.index)
             guard let mode = modes[slot] else { return }
-            guard context.accepts(bucket) else { return result.refused += 1 }
+            guard context.accepts(bucket) else {
+                result.refused += 1
+                return
+            }
             let entries = context.entries(bucket, localCaches, refused: &result.refused)
             let cacheWatermarks = context.watermarks(bucket, localCaches)
             let watermark = { [watermarks, shared = bucket.watermark] (cache: CacheIndex) -> Stamp in
@@ -45,7 +58,9 @@ extension ByteStore {
                     dropStaleEntries(bucket.index, now: context.now, except: listedKeys, below: coveredWatermark)
                     result.watermarks.append(.init(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: coveredWatermark))
                 }
-                if mode.isDiverged { dropInvalidated(in: bucket.index, byGroupWith: entries, watermark: watermark, context) }
+                if mode.isDiverged {
+                    dropInvalidated(in: bucket.index, byGroupWith: entries, watermark: watermark, context)
+                }
                 return
             }
 
@@ -54,11 +69,23 @@ extension ByteStore {
             let deferredBefore = result.deferred.count
             for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
                 // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
-                if isInvalidated { raiseWatermark(for: id, to: entry.stamp) } else { merge(entry, id, context, &result) }
+                if isInvalidated {
+                    raiseWatermark(for: id, to: entry.stamp)
+                } else {
+                    merge(entry, id, context, &result)
+                }
             }
             let pending = TransferBatchResult.PendingWatermark(
-                bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: watermark, tombstones: tombstones)
-            if result.deferred.count > deferredBefore { result.watermarks.append(pending) } else { raiseWatermark(pending) }
+                bucket: bucket.index,
+                stamp: bucket.watermark,
+                cacheWatermarks: watermark,
+                tombstones: tombstones
+            )
+            if result.deferred.count > deferredBefore {
+                result.watermarks.append(pending)
+            } else {
+                raiseWatermark(pending)
+            }
         }
 
         // The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
@@ -80,13 +107,20 @@ extension ByteStore {
     }
 
     private func merge(
-        _ entries: [(entry: WireEntry, id: KeyID)], _ mode: BatchMode, _ isReloadable: (CacheIndex) -> Bool, _ context: BatchContext,
+        _ entries: [(entry: WireEntry, id: KeyID)],
+        _ mode: BatchMode,
+        _ isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext,
         _ result: inout TransferBatchResult
     ) {
         for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
             if entry.kind != .tombstone {
-                if case .mergeRemovals = mode { continue }
-                if case .mergeStale(_, let coverage) = mode, !context.isCovered(id.cache, coverage) { continue }
+                if case .mergeRemovals = mode {
+                    continue
+                }
+                if case .mergeStale(_, let coverage) = mode, !context.isCovered(id.cache, coverage) {
+                    continue
+                }
                 if case .mergeDiverged(let since) = mode {
                     guard entry.stamp.clock >= since else { continue }
                     if !isVersioned(id.cache), let local = entryInfo(id, entry.key.bytes) {
@@ -114,11 +148,14 @@ extension ByteStore {
 
     /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
     private func dropInvalidated(
-        in bucket: BucketIndex, byGroupWith entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp,
+        in bucket: BucketIndex,
+        byGroupWith entries: [(entry: WireEntry, id: KeyID)],
+        watermark: (CacheIndex) -> Stamp,
         _ context: BatchContext
     ) {
         let sourceEntries = Set(
-            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
+            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) }
+        )
         for local in localEntries(of: bucket, context)
         where isVersioned(local.id.cache) && !local.isRemoval && !sourceEntries.contains(local.key) {
             local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: watermark(local.id.cache)) }
@@ -147,8 +184,12 @@ extension ByteStore {
     ///   its key against the tombstone instead of the watermark. It could then accept a write that is older than the watermark.
     @discardableResult
     private func discardReplacedEntries(
-        of bucket: BucketIndex, by entries: [(entry: WireEntry, id: KeyID)], watermark: (CacheIndex) -> Stamp, _ mode: BatchMode,
-        _ isReloadable: (CacheIndex) -> Bool, _ context: BatchContext
+        of bucket: BucketIndex,
+        by entries: [(entry: WireEntry, id: KeyID)],
+        watermark: (CacheIndex) -> Stamp,
+        _ mode: BatchMode,
+        _ isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext
     ) -> [LocalEntry] {
         let local = localEntries(of: bucket, context)
         guard !local.isEmpty else { return [] }
@@ -167,21 +208,26 @@ extension ByteStore {
 
         var tombstones: [LocalEntry] = []
         for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
-            let cache = entry.id.cache, isListed = sourceEntries[entry.key] != nil
+            let cache = entry.id.cache
+            let isListed = sourceEntries[entry.key] != nil
             // If the sender lacks the key and its watermark has reached the local entry's stamp, it may have dropped a newer entry.
             let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
             // Keep a tombstone that may be current, so that the removal survives the merge. In a versioned cache, keep every tombstone,
             // because a tombstone has a source version and a watermark does not.
             if entry.isRemoval {
-                if !isPossiblyCurrent, !isVersioned(cache) { tombstones.append(entry) }
+                if !isPossiblyCurrent, !isVersioned(cache) {
+                    tombstones.append(entry)
+                }
                 continue
             }
             let shouldKeep =
                 switch mode {
-                case .replace(let since): (entry.stamp.clock >= since && isPossiblyCurrent) || awaitingSuccessor.contains(entry.key)
+                case .replace(let since):
+                    (entry.stamp.clock >= since && isPossiblyCurrent) || awaitingSuccessor.contains(entry.key)
                 case .replaceDiverged(let since):
                     entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache) || isVersioned(cache))
-                case .merge, .mergeStale, .mergeDiverged, .mergeRemovals: true
+                case .merge, .mergeStale, .mergeDiverged, .mergeRemovals:
+                    true
                 }
             if !shouldKeep {
                 discard(entry)
@@ -198,7 +244,9 @@ extension ByteStore {
         watermark.tombstones.forEach(discard)
     }
 
-    private func discard(_ entry: LocalEntry) { entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) } }
+    private func discard(_ entry: LocalEntry) {
+        entry.key.bytes.withUnsafeBytes { discard(entry.id, $0, stamp: entry.stamp) }
+    }
 }
 
 /// A snapshot of a local entry, taken when a transfer batch arrives.

@@ -47,7 +47,8 @@ package struct OwnershipLease: Sendable {
     private var hasJoined = false
     private var isIsolated = false
     /// The time of the last tick, and of the first tick after the last pause or suspension.
-    private var tickedAt = never, awakeSince = never
+    private var tickedAt = never
+    private var awakeSince = never
     private var view: MembershipView?
 
     package private(set) var status = Status.lapsed
@@ -73,7 +74,9 @@ package struct OwnershipLease: Sendable {
     }
 
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
-    package static func grantsRenewal(to member: Member?) -> Bool { member?.status != .dead }
+    package static func grantsRenewal(to member: Member?) -> Bool {
+        member?.status != .dead
+    }
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
     /// ``ReplicaMachine`` must first handle the lapse and mark the slots as unavailable.
@@ -89,7 +92,9 @@ package struct OwnershipLease: Sendable {
         return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.leaseStatus(status)], generation: generation)
     }
 
-    package mutating func acknowledge(_ change: Change) { handledGeneration = change.generation }
+    package mutating func acknowledge(_ change: Change) {
+        handledGeneration = change.generation
+    }
 
     package var voters: [PeerID] { members.keys.prefix(Self.maxVoters).filter { $0 != me } }
 
@@ -120,7 +125,11 @@ package struct OwnershipLease: Sendable {
         tick(now: now)
         // Ignore a voter that this peer still believes to be dead, because this peer's placement omits that voter. If the renewal counted,
         // this peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
-        members.change(voter) { if $0.lostAt == nil { $0.renewedAt = max($0.renewedAt, sentAt) } }
+        members.change(voter) {
+            if $0.lostAt == nil {
+                $0.renewedAt = max($0.renewedAt, sentAt)
+            }
+        }
         tick(now: now)
     }
 
@@ -134,7 +143,9 @@ package struct OwnershipLease: Sendable {
 
     package mutating func tick(now: Int64) {
         guard hasJoined else { return }
-        if now - tickedAt > duration { awakeSince = now }
+        if now - tickedAt > duration {
+            awakeSince = now
+        }
         tickedAt = now
         renewOwnVote(now: now)
         expiry = majorityRenewedAt + duration
@@ -160,7 +171,9 @@ package struct OwnershipLease: Sendable {
             generation += 1
             resumedGeneration = generation
             // Reset the status. Otherwise `ReplicaMachine` would treat the new generation as the start of another isolation.
-            if status == .heldInIsolation { status = .held }
+            if status == .heldInIsolation {
+                status = .held
+            }
         }
         members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
     }
@@ -172,7 +185,8 @@ package struct OwnershipLease: Sendable {
         // starting, assume that the voter has responded now. That is safe because this peer has no data yet.
         let inherited = generation == 0 ? now : min(now, majorityRenewedAt)
         members.updateAll { peer, voter in
-            let member = view.member(peer), isUnresponsive = member?.status == .dead && member?.cause == .silent
+            let member = view.member(peer)
+            let isUnresponsive = member?.status == .dead && member?.cause == .silent
             voter.lostAt = isUnresponsive ? voter.lostAt ?? now : nil
         }
         members.removeAll { peer, voter in
@@ -181,7 +195,9 @@ package struct OwnershipLease: Sendable {
         }
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
         guard hasLease || generation == 0 else { return }
-        for member in view.placed where !members.contains(member.id) { members[member.id] = Voter(renewedAt: inherited) }
+        for member in view.placed where !members.contains(member.id) {
+            members[member.id] = Voter(renewedAt: inherited)
+        }
     }
 
     /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
@@ -190,7 +206,9 @@ package struct OwnershipLease: Sendable {
         var weight = 0
         for vote in votes.sorted(by: { $0.time > $1.time }) {
             weight += vote.weight
-            if weight > votes.count { return vote.time }
+            if weight > votes.count {
+                return vote.time
+            }
         }
         return Self.never
     }

@@ -25,7 +25,11 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
     private let cells = UnsafeMutablePointer<Atomic<UInt64>>.allocate(capacity: cellCount)
     private let isEmpty = Atomic(true)
 
-    package init() { for index in 0..<Self.cellCount { (cells + index).initialize(to: Atomic(0)) } }
+    package init() {
+        for index in 0..<Self.cellCount {
+            (cells + index).initialize(to: Atomic(0))
+        }
+    }
 
     deinit {
         cells.deinitialize(count: Self.cellCount)
@@ -38,19 +42,28 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
         let index = Int(truncatingIfNeeded: (word &* multiplier.load(ordering: .relaxed)) &>> (64 - Self.indexBits))
         guard cells[index].load(ordering: .relaxed) != word else { return }
         cells[index].store(word, ordering: .relaxed)
-        if isEmpty.load(ordering: .relaxed) { isEmpty.store(false, ordering: .relaxed) }
+        if isEmpty.load(ordering: .relaxed) {
+            isEmpty.store(false, ordering: .relaxed)
+        }
     }
 
     /// Empties the table, and groups its keys by replica and cache.
     package func drain(_ placement: Placement, me: PeerID, copies: (CacheIndex) -> Int) -> [Notice] {
-        if isEmpty.exchange(true, ordering: .relaxed) { return [] }
+        if isEmpty.exchange(true, ordering: .relaxed) {
+            return []
+        }
         multiplier.store(multiplier.load(ordering: .relaxed) &* Self.goldenRatio, ordering: .relaxed)
-        var notices: [Notice] = [], positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
+        var notices: [Notice] = []
+        var positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
         for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
-            let word = cells[index].exchange(0, ordering: .relaxed), cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
+            let word = cells[index].exchange(0, ordering: .relaxed)
+            let cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
             for member in placement.peerIndices(of: Slot(hash: word), copies: copies(cache)) {
-                let replica = placement.members[Int(member)].id, group = UInt32(member) << 16 | UInt32(cache.value)
-                if replica == me { continue }
+                let replica = placement.members[Int(member)].id
+                let group = UInt32(member) << 16 | UInt32(cache.value)
+                if replica == me {
+                    continue
+                }
                 let position = positions[group] ?? notices.count
                 if position == notices.count {
                     positions[group] = position

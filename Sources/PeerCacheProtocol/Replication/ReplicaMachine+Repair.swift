@@ -18,18 +18,24 @@ extension ReplicaMachine {
     }
 
     mutating func check(_ buckets: [BucketIndex], at peer: PeerID) {
-        for bucket in buckets { scheduleComparison(Slot(containing: bucket), at: peer) }
+        for bucket in buckets {
+            scheduleComparison(Slot(containing: bucket), at: peer)
+        }
     }
 
     mutating func advanceRepair(_ effects: inout [Effect]) {
         repairConfirmed(&effects)
-        if let repairAt, now < repairAt { return }
+        if let repairAt, now < repairAt {
+            return
+        }
         repairAt = now + configuration.repairEvery
         guard max(maxCopies, voters) > 1, !present.isEmpty else { return }
         recheckBuckets(&effects)
         var slotsByPeer = takePendingComparisons()
         for slot in nextSlots() {
-            for peer in comparisonPeers(of: slot) where present.contains(peer) { slotsByPeer.insert(slot, for: peer) }
+            for peer in comparisonPeers(of: slot) where present.contains(peer) {
+                slotsByPeer.insert(slot, for: peer)
+            }
         }
         for (peer, slots) in slotsByPeer {
             for part in slots.slots.slices(of: PullRequest.slotsMax) {
@@ -46,7 +52,8 @@ extension ReplicaMachine {
     private mutating func takePendingComparisons() -> SortedMap<PeerID, SlotSet> {
         var slotsByPeer = SortedMap<PeerID, SlotSet>()
         for (peer, slots) in pendingComparisons {
-            let part = SlotSet(slots.first(Self.comparesMax)), rest = slots.subtracting(part)
+            let part = SlotSet(slots.first(Self.comparesMax))
+            let rest = slots.subtracting(part)
             pendingComparisons[peer] = rest.isEmpty ? nil : rest
             slotsByPeer[peer] = SlotSet(part.slots.filter { isReplica(peer, $0) })
         }
@@ -76,7 +83,9 @@ extension ReplicaMachine {
     }
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isRecheck: Bool, _ response: Response) {
-        guard case .differ(let found) = response else { return check(buckets, at: peer) }
+        guard case .differ(let found) = response else {
+            return check(buckets, at: peer)
+        }
         let requested = Set(buckets)  // Used only for lookups.
         for bucket in found where requested.contains(bucket) {
             guard differingBuckets.count < configuration.differingBucketsMax else {
@@ -84,7 +93,8 @@ extension ReplicaMachine {
                 continue
             }
             differingBuckets.append(
-                DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isRecheck))
+                DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isRecheck)
+            )
         }
     }
 
@@ -116,11 +126,15 @@ extension ReplicaMachine {
 extension SortedMap<PeerID, SlotSet> {
     /// Inserts a slot in place. A `SlotSet` takes 2 KiB, so copying it for each insertion would be slow.
     mutating func insert(_ slot: Slot, for peer: PeerID) {
-        if change(peer, { $0.insert(slot) }) == nil { self[peer] = SlotSet([slot]) }
+        if change(peer, { $0.insert(slot) }) == nil {
+            self[peer] = SlotSet([slot])
+        }
     }
 }
 
 extension Array {
     /// Splits the array into consecutive slices of at most `size` elements.
-    package func slices(of size: Int) -> [ArraySlice<Element>] { stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) } }
+    package func slices(of size: Int) -> [ArraySlice<Element>] {
+        stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) }
+    }
 }

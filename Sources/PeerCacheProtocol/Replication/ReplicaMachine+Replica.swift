@@ -26,13 +26,18 @@ extension ReplicaMachine {
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
         guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
-        let rank = states[slot].rank, lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
+        let rank = states[slot].rank
+        let lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
         // Release the single-copy caches now, because this peer gets no more writes to them. Suppose that it kept them and the owner
         // crashed. No replica would have the newer writes, so the next takeover could bring back this peer's outdated entries.
-        if copy.rank == 0, copies.first == 1 { effects.append(.store(slot, .release(rank: 1))) }
-        (copy.rank, copy.isLastOwner) = (UInt8(clamping: fewest - 1), false)
-        (states[slot].copy, states[slot].hasAwaitedReplicas) = (copy, true)
+        if copy.rank == 0, copies.first == 1 {
+            effects.append(.store(slot, .release(rank: 1)))
+        }
+        copy.rank = UInt8(clamping: fewest - 1)
+        copy.isLastOwner = false
+        states[slot].copy = copy
+        states[slot].hasAwaitedReplicas = true
         poll(rank: placement.peerIndices(of: slot, copies: most).count - 1, about: slot)
         return true
     }
@@ -59,22 +64,37 @@ extension ReplicaMachine {
         for owner in polls.keys {
             guard let poll = polls[owner], poll.call == nil, poll.dueAt <= now else { continue }
             let id = send(.report(poll.slots, placement: placement.digest), to: owner, as: .ownerReport(owner, poll.slots), &effects)
-            for slot in poll.slots.slots { states[slot].call = id }
-            polls.change(owner) { ($0.call, $0.sentAt) = (id, now) }
+            for slot in poll.slots.slots {
+                states[slot].call = id
+            }
+            polls.change(owner) {
+                $0.call = id
+                $0.sentAt = now
+            }
         }
     }
 
     mutating func ownerReported(
-        _ id: CallID, by member: PeerID, _ report: SlotReport?, about slots: SlotSet, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]
+        _ id: CallID,
+        by member: PeerID,
+        _ report: SlotReport?,
+        about slots: SlotSet,
+        isEmpty: (Slot) -> Bool,
+        _ effects: inout [Effect]
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
         // Poll a slow member less often, because building reports takes time away from that member's transfers.
         let dueAt = now + (report == nil ? configuration.placementMismatchRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
-        polls.change(member) { ($0.call, $0.dueAt) = (nil, dueAt) }
+        polls.change(member) {
+            $0.call = nil
+            $0.dueAt = dueAt
+        }
         guard let report else { return }
         for slot in slots.slots where states[slot].call == id {
             if states[slot].awaitedRank > 0 {
-                if report[slot]?.isCatchingUp != true { poll(rank: states[slot].awaitedRank - 1, about: slot) }
+                if report[slot]?.isCatchingUp != true {
+                    poll(rank: states[slot].awaitedRank - 1, about: slot)
+                }
             } else if let remote = report[slot], remote.isServing, !awaitReplicas(of: slot, &effects) {
                 follow(remote, of: member, in: slot, isEmpty: isEmpty, &effects)
             }
@@ -85,12 +105,16 @@ extension ReplicaMachine {
     private mutating func follow(_ remote: SlotCopy, of owner: PeerID, in slot: Slot, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         let rank = states[slot].rank
         guard var own = states[slot].copy, rank < maxCopies else {
-            (states[slot].copy, states[slot].needsTransfer) = (nil, false)
+            states[slot].copy = nil
+            states[slot].needsTransfer = false
             enter(.absent, slot, &effects)
             return effects.append(.store(slot, .discard))
         }
-        if let fewest = copies.first, rank >= fewest, rank > own.rank { effects.append(.store(slot, .release(rank: Int(rank)))) }
-        (own.rank, own.isLastOwner) = (max(own.rank, rank), false)
+        if let fewest = copies.first, rank >= fewest, rank > own.rank {
+            effects.append(.store(slot, .release(rank: Int(rank))))
+        }
+        own.rank = max(own.rank, rank)
+        own.isLastOwner = false
         states[slot].copy = own
 
         var plan = TransferPlan(result: SlotCopy(origin: remote.origin, term: remote.term, rank: rank, isComplete: true))
@@ -106,21 +130,30 @@ extension ReplicaMachine {
 
     /// Records that this peer's copies may have missed writes. Such copies do not serve reads, and a new owner does not choose them.
     mutating func markStale(_ slots: SlotSet, reportedBy reporter: PeerID, _ effects: inout [Effect]) {
-        var replicated: [Slot] = [], affectsTakeover = false
+        var replicated: [Slot] = []
+        var affectsTakeover = false
         for slot in slots.slots {
             guard let copy = states[slot].copy else { continue }
             // If this peer was the slot's last owner, only the new owner can have newer writes. Ignore reports from any other peer.
-            if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter { continue }
+            if copy.isLastOwner, reporter == me || placement.owner(of: slot) != reporter {
+                continue
+            }
             states[slot].copy?.isStale = true
             // A peer reports itself if it was declared dead. Other peers have then confirmed writes in its place.
             let wasReplica = copy.isStale ? copy.wasReplicaThroughout : copy.isComplete
             let wasReplicaThroughout = wasReplica && reporter != me
             states[slot].copy?.wasReplicaThroughout = wasReplicaThroughout
             states[slot].needsTransfer = true
-            if states[slot].rank == 0 { affectsTakeover = true } else { replicated.append(slot) }
+            if states[slot].rank == 0 {
+                affectsTakeover = true
+            } else {
+                replicated.append(slot)
+            }
         }
         awaitOwner(of: replicated, &effects)
-        if affectsTakeover { restartTakeover(&effects) }
+        if affectsTakeover {
+            restartTakeover(&effects)
+        }
     }
 
     // MARK: On the owner
@@ -136,7 +169,9 @@ extension ReplicaMachine {
     var unacknowledgedMisses: SortedMap<PeerID, SlotSet> {
         var all = missed
         // The order does not matter.
-        for case .missed(let peer, let slots) in calls.values { all.change(peer, default: SlotSet()) { $0.formUnion(slots) } }
+        for case .missed(let peer, let slots) in calls.values {
+            all.change(peer, default: SlotSet()) { $0.formUnion(slots) }
+        }
         return all
     }
 
@@ -144,7 +179,9 @@ extension ReplicaMachine {
     /// writes. It would mark its newer copy as stale, and the next takeover would start from this peer's older copy.
     private func mayBeSuccessor(_ peer: PeerID, in slot: Slot) -> Bool {
         guard !placement.isEmpty, let own = states[slot].copy, own.isLastOwner else { return false }
-        if let remote = takeover?.reports[peer]?[slot] { return remote.origin != own.origin || remote.term > own.term }
+        if let remote = takeover?.reports[peer]?[slot] {
+            return remote.origin != own.origin || remote.term > own.term
+        }
         return states[slot].needsTransfer || states[slot].phase == .takingOver || newMembers.contains(peer)
     }
 
@@ -156,9 +193,15 @@ extension ReplicaMachine {
         for (peer, slots) in all {
             var due = SlotSet()
             for slot in slots.slots {
-                if mayBeSuccessor(peer, in: slot) { missed.insert(slot, for: peer) } else { due.insert(slot) }
+                if mayBeSuccessor(peer, in: slot) {
+                    missed.insert(slot, for: peer)
+                } else {
+                    due.insert(slot)
+                }
             }
-            if !due.isEmpty { send(.missed(due, placement: placement.digest), to: peer, as: .missed(peer, due), &effects) }
+            if !due.isEmpty {
+                send(.missed(due, placement: placement.digest), to: peer, as: .missed(peer, due), &effects)
+            }
         }
     }
 }

@@ -25,14 +25,18 @@ extension ReplicaMachine {
         leaseStatus = status
         // The unreachable peers may still be running, and their values should win a later merge. The older group wins a merge, so treat
         // this peer's group as newly founded.
-        if status == .heldInIsolation { origin = now.hlc }
+        if status == .heldInIsolation {
+            origin = now.hlc
+        }
         // Other members may have taken over this peer's slots while it did not hold the lease.
         retakeOwnedSlots(&effects)
     }
 
     /// Call this after a long pause. Marks this peer's copies as possibly outdated until they are compared with the other members' copies.
     mutating func markDormant(_ effects: inout [Effect]) {
-        for slot in Slot.all { states[slot].copy?.isDormant = true }
+        for slot in Slot.all {
+            states[slot].copy?.isDormant = true
+        }
         awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
         retakeOwnedSlots(&effects)
     }
@@ -53,20 +57,34 @@ extension ReplicaMachine {
             round.owned.insert(slot)
             guard states[slot].phase == .takingOver else { continue }
             round.slots.insert(slot)
-            if states[slot].plan != nil { enter(.takingOver, slot, &effects) }
+            if states[slot].plan != nil {
+                enter(.takingOver, slot, &effects)
+            }
         }
-        if round.owned.isEmpty { newMembers = [] }
-        if round.slots.isEmpty { previousOwners = [] }
-        for peer in newMembers + membersToQuery(about: round.slots) { round.pending[peer] = .due(now + delay) }
+        if round.owned.isEmpty {
+            newMembers = []
+        }
+        if round.slots.isEmpty {
+            previousOwners = []
+        }
+        for peer in newMembers + membersToQuery(about: round.slots) {
+            round.pending[peer] = .due(now + delay)
+        }
         takeover = round.slots.isEmpty && round.pending.isEmpty ? nil : round
     }
 
     /// In a large cluster, only some members can have copies: previous owners, leaving members, and those in the slots' preference lists.
     private func membersToQuery(about slots: SlotSet) -> [PeerID] {
-        if slots.isEmpty { return [] }
-        if present.count <= Self.smallClusterMax { return present }
+        if slots.isEmpty {
+            return []
+        }
+        if present.count <= Self.smallClusterMax {
+            return present
+        }
         var listed = Set<UInt16>()  // Used only for lookups.
-        for slot in slots.slots { listed.formUnion(placement.peerIndices(of: slot, copies: Placement.ranksMax)) }
+        for slot in slots.slots {
+            listed.formUnion(placement.peerIndices(of: slot, copies: Placement.ranksMax))
+        }
         return previousOwners + present.filter { peer in placement.index(of: peer).map { listed.contains(UInt16(clamping: $0)) } ?? true }
     }
 
@@ -81,21 +99,29 @@ extension ReplicaMachine {
         if report.origin != 0, origin == 0 || report.origin < origin {
             let hadOrigin = origin != 0
             origin = report.origin
-            if hadOrigin { return retakeOwnedSlots(&effects) }
+            if hadOrigin {
+                return retakeOwnedSlots(&effects)
+            }
         }
         guard newMembers.contains(peer) else { return }
         newMembers.removeAll { $0 == peer }
         let contested = slots.slots.filter { states[$0].phase == .owner && isContested($0, by: report[$0]) }
         guard !contested.isEmpty else { return }
-        for slot in contested { enter(.takingOver, slot, &effects) }
+        for slot in contested {
+            enter(.takingOver, slot, &effects)
+        }
         restartTakeover(&effects)
     }
 
     /// Whether another member's copy may have writes that this owner lacks.
     private func isContested(_ slot: Slot, by other: SlotCopy?) -> Bool {
         guard let other, let own = states[slot].copy else { return false }
-        if other.isStale { return other.origin > own.origin && !other.isEmpty }
-        if other.origin != 0, other.origin != own.origin { return !other.isEmpty }
+        if other.isStale {
+            return other.origin > own.origin && !other.isEmpty
+        }
+        if other.origin != 0, other.origin != own.origin {
+            return !other.isEmpty
+        }
         return other.term > own.term || (other.isLastOwner && !other.isEmpty)
     }
 
@@ -110,19 +136,27 @@ extension ReplicaMachine {
         guard round.pending.isEmpty else { return }
         takeover = nil
         // Peers that start a cluster together have the same placement, so they all choose the same origin.
-        if origin == 0 { origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc }
+        if origin == 0 {
+            origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc
+        }
 
         // For most slots, the members report the same copies. Such slots share a plan, which is computed only once.
         var plans: [[SlotCopy?]: TransferPlan] = [:]  // Used only for lookups.
         for slot in round.slots.slots {
             guard var own = states[slot].copy else { continue }
             own.isEmpty = isEmpty(slot)
-            let reported = round.reports.values.map { $0[slot] }, key = reported + [own]
+            let reported = round.reports.values.map { $0[slot] }
+            let key = reported + [own]
             let plan =
                 plans[key]
                 ?? TransferPlan(
-                    takingOver: own, as: me, others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
-                    origin: origin, clock: now.hlc, startTimes: placement.members.map(\.started))
+                    takingOver: own,
+                    as: me,
+                    others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
+                    origin: origin,
+                    clock: now.hlc,
+                    startTimes: placement.members.map(\.started)
+                )
             plans[key] = plan
             prepareOwnCopy(of: slot, for: plan, &effects)
             start(plan, for: slot, &effects)
@@ -139,9 +173,12 @@ extension ReplicaMachine {
         guard let coverage = plan.ownCoverage, let own = states[slot].copy else { return }
         effects.append(.store(slot, .keepOnly(coverage)))
         switch coverage {
-        case .nothing: states[slot].copy?.wasReplicaThroughout = false
-        case .base(let rank): states[slot].copy?.rank = max(own.rank, rank)
-        case .replicas: break
+        case .nothing:
+            states[slot].copy?.wasReplicaThroughout = false
+        case .base(let rank):
+            states[slot].copy?.rank = max(own.rank, rank)
+        case .replicas:
+            break
         }
     }
 }

@@ -20,7 +20,8 @@ extension ReplicaMachine {
 
         /// Returns the next slots that requests are waiting for, in round-robin order. A fixed order would starve the slots at its end.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
-            let waiting = owned.intersection(demanded).slots, ahead = waiting.drop { $0.index < urgentCursor }
+            let waiting = owned.intersection(demanded).slots
+            let ahead = waiting.drop { $0.index < urgentCursor }
             return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
         }
 
@@ -35,7 +36,9 @@ extension ReplicaMachine {
     package func batchModes(of id: CallID) -> [Slot: BatchMode] {
         guard case .pull(_, let request, _) = calls[id] else { return [:] }
         var modes: [Slot: BatchMode] = [:]
-        for slot in request.slots where states[slot].call == id { modes[slot] = states[slot].plan?.steps.first?.mode }
+        for slot in request.slots where states[slot].call == id {
+            modes[slot] = states[slot].plan?.steps.first?.mode
+        }
         return modes
     }
 
@@ -67,12 +70,20 @@ extension ReplicaMachine {
 
     mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
         guard let step = plan.steps.first else {
-            (states[slot].copy, states[slot].needsTransfer) = (plan.result, false)
+            states[slot].copy = plan.result
+            states[slot].needsTransfer = false
             return enter(states[slot].rank == 0 ? .owner : .replica, slot, &effects)
         }
-        (states[slot].plan, states[slot].call) = (plan, nil)
+        states[slot].plan = plan
+        states[slot].call = nil
         let isOwned = states[slot].rank == 0
-        sources.change(step.source, default: Source()) { if isOwned { $0.owned.insert(slot) } else { $0.replicated.insert(slot) } }
+        sources.change(step.source, default: Source()) {
+            if isOwned {
+                $0.owned.insert(slot)
+            } else {
+                $0.replicated.insert(slot)
+            }
+        }
     }
 
     mutating func advanceTransfers(_ effects: inout [Effect]) {
@@ -96,40 +107,72 @@ extension ReplicaMachine {
         for slot in slots {
             guard let mode = states[slot].plan?.steps.first?.mode else { continue }
             since = min(since, mode.oldestNeeded)
-            if mode.isReplacement { effects.append(.store(slot, .beginReplacement)) }
+            if mode.isReplacement {
+                effects.append(.store(slot, .beginReplacement))
+            }
         }
         let message = Request.pull(request, since: since, placement: placement.digest)
         let id = send(message, to: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
-        for slot in slots { states[slot].call = id }
+        for slot in slots {
+            states[slot].call = id
+        }
         sources.change(peer) { source in
-            for slot in slots { source.remove(slot) }
-            if isUrgent { (source.urgentCall, source.urgentCursor) = (id, first.index) } else { source.backgroundCall = id }
+            for slot in slots {
+                source.remove(slot)
+            }
+            if isUrgent {
+                source.urgentCall = id
+                source.urgentCursor = first.index
+            } else {
+                source.backgroundCall = id
+            }
         }
     }
 
     mutating func pulled(
-        _ id: CallID, from peer: PeerID, _ request: PullRequest, isUrgent: Bool, _ response: Response, _ effects: inout [Effect]
+        _ id: CallID,
+        from peer: PeerID,
+        _ request: PullRequest,
+        isUrgent: Bool,
+        _ response: Response,
+        _ effects: inout [Effect]
     ) {
-        var (finished, nextBucket, delay) = (0, request.bucket, configuration.retryAfter)
+        var finished = 0
+        var nextBucket = request.bucket
+        var delay = configuration.retryAfter
         if case .pulled(let count, let next, let bytes) = response {
-            if !isUrgent { transferBudget -= bytes }
+            if !isUrgent {
+                transferBudget -= bytes
+            }
             let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
-            if madeProgress { (finished, nextBucket, delay) = (count, next, .zero) }
+            if madeProgress {
+                finished = count
+                nextBucket = next
+                delay = .zero
+            }
         } else if case .placementMismatch = response {
             effects.append(.synchronize(peer))
             delay = configuration.placementMismatchRetry
         }
         sources.change(peer) { source in
             guard source.urgentCall == id || source.backgroundCall == id else { return }
-            if isUrgent { source.urgentCall = nil } else { source.backgroundCall = nil }
+            if isUrgent {
+                source.urgentCall = nil
+            } else {
+                source.backgroundCall = nil
+            }
             source.retryAt = now + delay
         }
 
         let current = request.slots.filter { states[$0].call == id }
-        if case .noCopy = response { return sourceLostCopy(of: current, &effects) }
+        if case .noCopy = response {
+            return sourceLostCopy(of: current, &effects)
+        }
         for (position, slot) in request.slots.enumerated() where states[slot].call == id {
             guard var plan = states[slot].plan else { continue }
-            if position < finished { plan.steps.removeFirst() }
+            if position < finished {
+                plan.steps.removeFirst()
+            }
             states[slot].nextBucket = position == finished ? nextBucket : 0
             start(plan, for: slot, &effects)
         }
@@ -138,7 +181,9 @@ extension ReplicaMachine {
     /// Requests new reports, because a source no longer has the copy that it reported. The transfer plans relied on that copy.
     private mutating func sourceLostCopy(of slots: [Slot], _ effects: inout [Effect]) {
         awaitOwner(of: slots.filter { states[$0].rank != 0 }, &effects)
-        if slots.contains(where: { states[$0].rank == 0 }) { restartTakeover(after: configuration.placementMismatchRetry, &effects) }
+        if slots.contains(where: { states[$0].rank == 0 }) {
+            restartTakeover(after: configuration.placementMismatchRetry, &effects)
+        }
     }
 
     private mutating func refillTransferBudget() {

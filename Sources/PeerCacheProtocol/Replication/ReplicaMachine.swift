@@ -18,19 +18,23 @@ package struct ReplicaMachine: Sendable {
     let configuration: ReplicaConfiguration
     var placement = Placement.empty
     var present: [PeerID] = []
+
     /// The distinct `copies` options of the primary-backup caches, in ascending order.
     var copies: [Int] = [] {
         didSet { maxCopies = copies.last ?? 0 }
     }
+
     /// This is stored, because an unoptimised build copies the whole machine to read a computed property, and it is read for every slot.
     private(set) var maxCopies = 0
     /// The largest number of voters that any strict cache has. The machine needs it because anti-entropy also repairs strict caches.
     var voters = 0
     /// The time at which the placement became empty, if it is empty.
     var ownerlessSince: Instant?
+
     var states = [SlotState](repeating: SlotState(), count: Slot.count) {
         didSet { lastProgress = nil }
     }
+
     /// The result of ``pollProgress()``, until a slot's state changes. A new placement changes every state.
     private var lastProgress: (unsettled: Int, pendingHandoffs: Int)?
 
@@ -92,15 +96,23 @@ package struct ReplicaMachine: Sendable {
         case .placement(let placement, let present, let copies, let voters):
             self.voters = voters
             move(to: placement, present: present, copies: copies, &effects)
-        case .leaseStatus(let status): leaseStatusChanged(to: status, &effects)
-        case .answered(let id, let response): answered(id, response, isEmpty: isEmpty, &effects)
-        case .resumed: markDormant(&effects)
+        case .leaseStatus(let status):
+            leaseStatusChanged(to: status, &effects)
+        case .answered(let id, let response):
+            answered(id, response, isEmpty: isEmpty, &effects)
+        case .resumed:
+            markDormant(&effects)
         case .returned:
             retakeOwnedSlots(&effects)
             markStale(SlotSet(Slot.all), reportedBy: me, &effects)
-        case .missed(let slots, let reporter): markStale(slots, reportedBy: reporter, &effects)
-        case .demand(let slots): for slot in slots.slots where states[slot].phase == .takingOver { demanded.insert(slot) }
-        case .tick: break
+        case .missed(let slots, let reporter):
+            markStale(slots, reportedBy: reporter, &effects)
+        case .demand(let slots):
+            for slot in slots.slots where states[slot].phase == .takingOver {
+                demanded.insert(slot)
+            }
+        case .tick:
+            break
         }
         sendMissedNotices(&effects)
         advanceTakeover(isEmpty: isEmpty, &effects)
@@ -112,7 +124,10 @@ package struct ReplicaMachine: Sendable {
     /// Answers another member's report request. The driver calls this only if both peers have the same placement. The requester can
     /// therefore be sure that this peer has applied that placement, and has stopped serving the slots that it lost.
     package mutating func answer(
-        to slots: SlotSet, of requester: PeerID, isEmpty: (Slot) -> Bool, into effects: inout [Effect]
+        to slots: SlotSet,
+        of requester: PeerID,
+        isEmpty: (Slot) -> Bool,
+        into effects: inout [Effect]
     ) -> SlotReport {
         let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
         // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
@@ -141,11 +156,17 @@ package struct ReplicaMachine: Sendable {
     mutating func enter(_ phase: SlotState.Phase, _ slot: Slot, _ effects: inout [Effect]) {
         var state = states[slot]
         if let plan = state.plan {
-            if let source = plan.steps.first?.source { sources.change(source) { $0.remove(slot) } }
+            if let source = plan.steps.first?.source {
+                sources.change(source) { $0.remove(slot) }
+            }
             effects.append(.store(slot, .endReplacement))
         }
-        if state.phase == .awaitingOwner { stopPolling(about: slot) }
-        if phase != .takingOver { demanded.remove(slot) }
+        if state.phase == .awaitingOwner {
+            stopPolling(about: slot)
+        }
+        if phase != .takingOver {
+            demanded.remove(slot)
+        }
         state.phase = phase
         state.plan = nil
         state.call = nil
@@ -245,20 +266,33 @@ package struct ReplicaMachine: Sendable {
             memberReported(id, by: peer, report(in: response, by: peer, &effects), about: slots, &effects)
         case .ownerReport(let peer, let slots):
             ownerReported(id, by: peer, report(in: response, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
-        case .pull(let peer, let request, let isUrgent): pulled(id, from: peer, request, isUrgent: isUrgent, response, &effects)
-        case .compare(let peer, let buckets, let isSecond): compared(buckets, with: peer, isRecheck: isSecond, response)
+        case .pull(let peer, let request, let isUrgent):
+            pulled(id, from: peer, request, isUrgent: isUrgent, response, &effects)
+        case .compare(let peer, let buckets, let isSecond):
+            compared(buckets, with: peer, isRecheck: isSecond, response)
         case .repair(let peer, let bucket):
             repairsRunning -= 1
-            if case .repaired(let bytes) = response { transferBudget -= bytes } else { check([bucket], at: peer) }
+            if case .repaired(let bytes) = response {
+                transferBudget -= bytes
+            } else {
+                check([bucket], at: peer)
+            }
         case .missed(let peer, let slots):
-            if case .reported = response { return }
-            for slot in slots.slots { markDirty(slot, at: peer) }
-        case nil: break
+            if case .reported = response {
+                return
+            }
+            for slot in slots.slots {
+                markDirty(slot, at: peer)
+            }
+        case nil:
+            break
         }
     }
 
     private func report(in response: Response, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
-        if case .placementMismatch = response { effects.append(.synchronize(peer)) }
+        if case .placementMismatch = response {
+            effects.append(.synchronize(peer))
+        }
         guard case .reported(let report) = response else { return nil }
         return report
     }

@@ -17,12 +17,21 @@ package struct SlotExchange {
         let secret: HashSecret
 
         package init(
-            index: CacheIndex, name: [UInt8], copies: Int, ackedBy: Int = 1, quorumSizes: QuorumSizes? = nil, isReloadable: Bool,
+            index: CacheIndex,
+            name: [UInt8],
+            copies: Int,
+            ackedBy: Int = 1,
+            quorumSizes: QuorumSizes? = nil,
+            isReloadable: Bool,
             secret: HashSecret
         ) {
-            (self.index, self.name, self.copies) = (index, name, copies)
+            self.index = index
+            self.name = name
+            self.copies = copies
             self.ackedBy = ackedBy
-            (self.quorumSizes, self.isReloadable, self.secret) = (quorumSizes, isReloadable, secret)
+            self.quorumSizes = quorumSizes
+            self.isReloadable = isReloadable
+            self.secret = secret
         }
     }
 
@@ -30,13 +39,18 @@ package struct SlotExchange {
     private let placement: Placement
     private let ownIndex: Int?
     private let caches: [Cache]
-    private let byIndex: [CacheIndex: Cache], byName: [[UInt8]: CacheIndex]  // Used only for lookups.
+    private let byIndex: [CacheIndex: Cache]
+    private let byName: [[UInt8]: CacheIndex]  // Used only for lookups.
     private let now: Tick
     private let accepts: (Stamp) -> Bool
 
     /// - Parameter accepts: Returns false for a stamp that is too far in the future.
     package init(store: ByteStore, me: PeerID, placement: Placement, caches: [Cache], now: Tick, accepts: @escaping (Stamp) -> Bool) {
-        (self.store, self.placement, self.caches, self.now, self.accepts) = (store, placement, caches, now, accepts)
+        self.store = store
+        self.placement = placement
+        self.caches = caches
+        self.now = now
+        self.accepts = accepts
         ownIndex = placement.index(of: me)
         byIndex = Dictionary(caches.map { ($0.index, $0) }) { first, _ in first }
         byName = Dictionary(caches.map { ($0.name, $0.index) }) { first, _ in first }
@@ -88,7 +102,11 @@ package struct SlotExchange {
             cache: { byName[Array($0)] },
             isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == sizes) && isReplica(ownIndex, cache, slot) },
             isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == sizes } ?? false },
-            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 }, accepts: accepts, now: now, evictsUnknownCaches: sizes != nil)
+            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 },
+            accepts: accepts,
+            now: now,
+            evictsUnknownCaches: sizes != nil
+        )
         context.isCovered = { index, coverage in
             guard let cache = byIndex[index] else { return false }
             return coverage.includesCache(copies: cache.copies, ackedBy: cache.ackedBy)
@@ -118,12 +136,16 @@ package struct SlotExchange {
     /// Merges the newer entries from another peer's batch into one bucket. Returns `nil` if the batch is malformed.
     /// - Parameter send: Called with each entry that the other peer is missing. The store is locked during the call.
     package func repair(
-        _ bucket: BucketIndex, with batch: UnsafeRawBufferPointer, of other: PeerID,
+        _ bucket: BucketIndex,
+        with batch: UnsafeRawBufferPointer,
+        of other: PeerID,
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) -> TransferBatchResult? {
         let otherIndex = placement.index(of: other)
         return try? store.repair(bucket, with: batch, context(nil, isRepair: true)) { id, key, info, value in
-            if isReplica(otherIndex, id.cache, id.slot) { send(id, key, info, value) }
+            if isReplica(otherIndex, id.cache, id.slot) {
+                send(id, key, info, value)
+            }
         }
     }
 }

@@ -14,12 +14,15 @@ package struct SlotReport: Hashable, Sendable {
         var known: [SlotCopy: UInt16] = [:]  // Used only for lookups.
         for slot in slots.slots {
             guard let copy = copy(slot) else { continue }
-            if positions.isEmpty { positions = [UInt16](repeating: 0, count: Slot.count) }
+            if positions.isEmpty {
+                positions = [UInt16](repeating: 0, count: Slot.count)
+            }
             if let position = known[copy] {
                 positions[slot.index] = position
             } else {
                 copies.append(copy)
-                (known[copy], positions[slot.index]) = (UInt16(copies.count), UInt16(copies.count))
+                known[copy] = UInt16(copies.count)
+                positions[slot.index] = UInt16(copies.count)
             }
         }
     }
@@ -35,7 +38,9 @@ package struct SlotReport: Hashable, Sendable {
 // MARK: Encoding
 
 extension SlotReport {
-    private static let headerBytes = 10, copyBytes = 26, positionBytes = 4
+    private static let headerBytes = 10
+    private static let copyBytes = 26
+    private static let positionBytes = 4
 
     /// The encoded report. The format is described at `ClaimAnswer.report` in `peer.proto`.
     package var bytes: [UInt8] {
@@ -45,7 +50,9 @@ extension SlotReport {
         for copy in copies {
             // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
             let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
-            for clock in [copy.origin, copy.term, previousTerm] { bytes.append(littleEndian: clock) }
+            for clock in [copy.origin, copy.term, previousTerm] {
+                bytes.append(littleEndian: clock)
+            }
             let flags = [
                 copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
                 copy.isCatchingUp,
@@ -54,7 +61,9 @@ extension SlotReport {
         }
         var slot = 0
         while slot < positions.count {
-            if positions[slot] != 0 { bytes.append(littleEndian: UInt32(slot) | UInt32(positions[slot]) << 16) }
+            if positions[slot] != 0 {
+                bytes.append(littleEndian: UInt32(slot) | UInt32(positions[slot]) << 16)
+            }
             slot += 1
         }
         return bytes
@@ -66,21 +75,31 @@ extension SlotReport {
         }
         guard bytes.count >= Self.headerBytes else { throw .undecodable }
         origin = read(0)
-        let count = Int(read(8) as UInt16), end = Self.headerBytes + count * Self.copyBytes
+        let count = Int(read(8) as UInt16)
+        let end = Self.headerBytes + count * Self.copyBytes
         guard end <= bytes.count, (bytes.count - end).isMultiple(of: Self.positionBytes) else { throw .undecodable }
         for offset in stride(from: Self.headerBytes, to: end, by: Self.copyBytes) {
             let flags = bytes[offset + 25]
             var copy = SlotCopy(origin: read(offset), term: read(offset + 8), rank: bytes[offset + 24])
             copy.previousTerm = read(offset + 16)
-            (copy.isComplete, copy.isStale, copy.isLastOwner) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
-            (copy.isEmpty, copy.isServing, copy.hasLaggingReplica) = (flags & 8 != 0, flags & 16 != 0, flags & 32 != 0)
-            (copy.isDormant, copy.isCatchingUp) = (flags & 64 != 0, flags & 128 != 0)
+            copy.isComplete = flags & 1 != 0
+            copy.isStale = flags & 2 != 0
+            copy.isLastOwner = flags & 4 != 0
+            copy.isEmpty = flags & 8 != 0
+            copy.isServing = flags & 16 != 0
+            copy.hasLaggingReplica = flags & 32 != 0
+            copy.isDormant = flags & 64 != 0
+            copy.isCatchingUp = flags & 128 != 0
             copy.wasReplicaThroughout = copy.isStale && copy.isComplete && copy.previousTerm == copy.term
             copies.append(copy)
         }
-        if end < bytes.count { positions = [UInt16](repeating: 0, count: Slot.count) }
+        if end < bytes.count {
+            positions = [UInt16](repeating: 0, count: Slot.count)
+        }
         for offset in stride(from: end, to: bytes.count, by: Self.positionBytes) {
-            let pair: UInt32 = read(offset), slot = Int(pair & 0xFFFF), position = UInt16(pair >> 16)
+            let pair: UInt32 = read(offset)
+            let slot = Int(pair & 0xFFFF)
+            let position = UInt16(pair >> 16)
             guard slot < Slot.count, position <= count else { throw .undecodable }
             positions[slot] = position
         }

@@ -37,7 +37,11 @@ package struct SlotCopy: Hashable, Sendable {
     package var isCatchingUp = false
 
     package init(origin: UInt64 = 0, term: UInt64 = 0, rank: UInt8 = 0, isComplete: Bool = false, isLastOwner: Bool = false) {
-        (self.origin, self.term, self.rank, self.isComplete, self.isLastOwner) = (origin, term, rank, isComplete, isLastOwner)
+        self.origin = origin
+        self.term = term
+        self.rank = rank
+        self.isComplete = isComplete
+        self.isLastOwner = isLastOwner
     }
 
     /// Hashes only the properties that usually tell copies apart, because each ``SlotReport`` hashes thousands of them.
@@ -101,9 +105,12 @@ struct SlotState: Sendable {
 
     func availability(maxCopies: Int) -> SlotAvailability {
         switch phase {
-        case .absent, .takingOver: .unavailable
-        case .owner: .owner
-        case .awaitingOwner, .copying, .replica: rank < maxCopies && !needsTransfer ? .replica : .unavailable
+        case .absent, .takingOver:
+            .unavailable
+        case .owner:
+            .owner
+        case .awaitingOwner, .copying, .replica:
+            rank < maxCopies && !needsTransfer ? .replica : .unavailable
         }
     }
 }

@@ -10,7 +10,10 @@ package struct SlotsSince: Hashable, Sendable {
     package var since: UInt64
     package var slots: SlotSet
 
-    package init(since: UInt64, slots: SlotSet) { (self.since, self.slots) = (since, slots) }
+    package init(since: UInt64, slots: SlotSet) {
+        self.since = since
+        self.slots = slots
+    }
 }
 
 extension [SlotsSince] {
@@ -19,9 +22,13 @@ extension [SlotsSince] {
 
     /// Adds a slot that is not in the array yet, keeping the array sorted by clock reading. A reading of zero is ignored.
     mutating func insert(_ slot: Slot, since clock: UInt64) {
-        if clock == 0 { return }
+        if clock == 0 {
+            return
+        }
         let position = firstIndex { $0.since >= clock } ?? endIndex
-        if position < endIndex, self[position].since == clock { return self[position].slots.insert(slot) }
+        if position < endIndex, self[position].since == clock {
+            return self[position].slots.insert(slot)
+        }
         insert(SlotsSince(since: clock, slots: SlotSet([slot])), at: position)
         guard count > SlotsSince.countMax else { return }
         self[1].slots.formUnion(self[0].slots)

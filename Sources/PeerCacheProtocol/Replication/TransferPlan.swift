@@ -19,22 +19,28 @@ package enum BatchMode: Hashable, Sendable {
     /// The sender of the batch may leave out entries that are older than this clock reading.
     package var oldestNeeded: UInt64 {
         switch self {
-        case .merge(let since), .mergeStale(let since, _): since
-        case .replace, .replaceDiverged, .mergeDiverged, .mergeRemovals: 0
+        case .merge(let since), .mergeStale(let since, _):
+            since
+        case .replace, .replaceDiverged, .mergeDiverged, .mergeRemovals:
+            0
         }
     }
 
     package var isDiverged: Bool {
         switch self {
-        case .replaceDiverged, .mergeDiverged, .mergeRemovals: true
-        case .replace, .merge, .mergeStale: false
+        case .replaceDiverged, .mergeDiverged, .mergeRemovals:
+            true
+        case .replace, .merge, .mergeStale:
+            false
         }
     }
 
     package var isReplacement: Bool {
         switch self {
-        case .replace, .replaceDiverged: true
-        case .merge, .mergeStale, .mergeDiverged, .mergeRemovals: false
+        case .replace, .replaceDiverged:
+            true
+        case .merge, .mergeStale, .mergeDiverged, .mergeRemovals:
+            false
         }
     }
 }
@@ -45,7 +51,10 @@ package struct TransferPlan: Hashable, Sendable {
         package var source: PeerID
         package var mode: BatchMode
 
-        package init(_ source: PeerID, _ mode: BatchMode) { (self.source, self.mode) = (source, mode) }
+        package init(_ source: PeerID, _ mode: BatchMode) {
+            self.source = source
+            self.mode = mode
+        }
     }
 
     /// The steps in the order in which they run. Only the first one can be a replacement.
@@ -64,12 +73,18 @@ extension TransferPlan {
     ///   - clock: The current clock reading. It is higher than every stamp that the reporting members have seen.
     ///   - startTimes: The clock readings at which the members started. A group that was founded at a member's start began with no data.
     package init(
-        takingOver own: SlotCopy, as me: PeerID, others: [(peer: PeerID, copy: SlotCopy)], origin: UInt64, clock: UInt64,
+        takingOver own: SlotCopy,
+        as me: PeerID,
+        others: [(peer: PeerID, copy: SlotCopy)],
+        origin: UInt64,
+        clock: UInt64,
         startTimes: [UInt64] = []
     ) {
         var all = others
         all.append((me, own))
-        for index in all.indices where all[index].copy.origin == 0 { all[index].copy.origin = origin }
+        for index in all.indices where all[index].copy.origin == 0 {
+            all[index].copy.origin = origin
+        }
         // A paused peer's copy is stale if other peers founded a new group during the pause. In this case the older group does not win.
         let successors = all.map(\.copy).filter { $0.isComplete && !$0.isDormant && !$0.isStale && !startTimes.contains($0.origin) }
         for index in all.indices where all[index].copy.isDormant && successors.contains(where: { $0.origin > all[index].copy.origin }) {
@@ -87,14 +102,18 @@ extension TransferPlan {
 
         /// Returns the clock reading at which a copy diverged from the oldest group's copies, or `nil` if it has not diverged.
         func divergence(of copy: SlotCopy) -> UInt64? {
-            if copy.origin != established { return copy.origin }
+            if copy.origin != established {
+                return copy.origin
+            }
             return copy.isLastOwner && copy.term < baseTerm ? baseTerm : nil
         }
 
         result = SlotCopy(origin: origin, term: max(clock, latestTerm &+ 1), isComplete: true, isLastOwner: true)
         if let base, base.peer != me, !(base.copy.isEmpty && own.isEmpty) {
             let mode: BatchMode =
-                if !own.isStale, let since = divergence(of: own) { .replaceDiverged(since: since) } else {
+                if !own.isStale, let since = divergence(of: own) {
+                    .replaceDiverged(since: since)
+                } else {
                     .replace(keepingSince: isOrderly || own.origin != established ? clock : baseTerm)
                 }
             steps.append(Step(base.peer, mode))
@@ -127,15 +146,20 @@ extension TransferPlan {
         // Merge the copies of former owners first, because they have the newest values. Later merges do not overwrite those values.
         for isLastOwner in [true, false] {
             for (peer, copy) in rest where !copy.isStale && copy.isLastOwner == isLastOwner {
-                if let since = divergence(of: copy) { steps.append(Step(peer, .mergeDiverged(since: since))) }
+                if let since = divergence(of: copy) {
+                    steps.append(Step(peer, .mergeDiverged(since: since)))
+                }
             }
         }
-        for (peer, copy) in rest where copy.isStale && copy.origin > established { steps.append(Step(peer, .mergeRemovals)) }
+        for (peer, copy) in rest where copy.isStale && copy.origin > established {
+            steps.append(Step(peer, .mergeRemovals))
+        }
 
         // The replicas stay in sync only if this peer ends up with exactly the data that the last owner had.
         guard let base, isOrderly, steps.count == stepsForBase, established == origin else { return }
         if base.peer == me {
-            (result.term, result.previousTerm) = (own.term, own.previousTerm)
+            result.term = own.term
+            result.previousTerm = own.previousTerm
         } else if !base.copy.hasLaggingReplica, own.isEmpty || divergence(of: own) == nil {
             result.previousTerm = baseTerm
         }
@@ -146,7 +170,9 @@ extension TransferPlan {
     private static func best(of all: [(peer: PeerID, copy: SlotCopy)]) -> (peer: PeerID, copy: SlotCopy)? {
         let usable = all.filter { $0.copy.isComplete && !$0.copy.isStale }
         guard let latest = usable.max(by: { $0.copy.term < $1.copy.term })?.copy else { return nil }
-        func quality(_ copy: SlotCopy) -> (Int, UInt64, Int) { (-Int(copy.rank), copy.term, copy.isLastOwner ? 1 : 0) }
+        func quality(_ copy: SlotCopy) -> (Int, UInt64, Int) {
+            (-Int(copy.rank), copy.term, copy.isLastOwner ? 1 : 0)
+        }
         // After a clean handoff, a replica that still reports the previous term is in sync too.
         return usable.reversed()
             .filter { $0.copy.term == latest.term || ($0.copy.term == latest.previousTerm && latest.previousTerm != 0) }

@@ -54,22 +54,39 @@ package struct Placement: Sendable {
     /// - Throws: ``PlacementError`` if `ranks` or the number of members is out of bounds.
     /// - Complexity: O(slots × min(members, 16)) in time and memory, regardless of the weights.
     package static func build(members: [PlacementMember], digest: UInt64, ranks: Int) throws(PlacementError) -> Placement {
-        guard (1...ranksMax).contains(ranks) else { throw .ranks(ranks) }
-        guard members.count <= Int(UInt16.max) else { throw .members(members.count) }
+        guard (1...ranksMax).contains(ranks) else {
+            throw .ranks(ranks)
+        }
+        guard members.count <= Int(UInt16.max) else {
+            throw .members(members.count)
+        }
         var sorted: [PlacementMember] = []
-        for member in members.sorted(by: precedes) where sorted.last?.id != member.id { sorted.append(member) }
-        if sorted.count == 1, sorted[0].weight > 0 { return single(sorted[0], digest: digest) }
+        for member in members.sorted(by: precedes) where sorted.last?.id != member.id {
+            sorted.append(member)
+        }
+        if sorted.count == 1, sorted[0].weight > 0 {
+            return single(sorted[0], digest: digest)
+        }
         var builder = PlacementBuilder(members: sorted, ranks: ranks)
         builder.run()
         return Placement(
-            digest: digest, members: sorted, ranks: builder.ranks, table: builder.table, ownedSlotCounts: builder.ownedSlotCounts)
+            digest: digest,
+            members: sorted,
+            ranks: builder.ranks,
+            table: builder.table,
+            ownedSlotCounts: builder.ownedSlotCounts
+        )
     }
 
     /// Returns a placement in which one member owns every slot. The member must have a nonzero weight.
     package static func single(_ member: PlacementMember, digest: UInt64) -> Placement {
         Placement(
-            digest: digest, members: [member], ranks: 1, table: ContiguousArray(repeating: 0, count: Slot.count),
-            ownedSlotCounts: [Slot.count])
+            digest: digest,
+            members: [member],
+            ranks: 1,
+            table: ContiguousArray(repeating: 0, count: Slot.count),
+            ownedSlotCounts: [Slot.count]
+        )
     }
 
     /// Orders members by ID. Duplicates are ordered by their other fields, so that the input order cannot affect the result.
@@ -87,13 +104,19 @@ extension Placement {
     /// Returns the member index of a key's owner, or `nil` if the placement is empty.
     /// - Parameter hash: The key's 64-bit hash, whose top 14 bits select the slot.
     /// - Complexity: O(1). It takes one shift and one load, and neither locks nor allocates.
-    package func ownerIndex(hash: UInt64) -> Int? { isEmpty ? nil : Int(table[Slot(hash: hash).index * ranks]) }
+    package func ownerIndex(hash: UInt64) -> Int? {
+        isEmpty ? nil : Int(table[Slot(hash: hash).index * ranks])
+    }
 
     /// Returns the slot's owner in constant time, or `nil` if the placement is empty.
-    package func owner(of slot: Slot) -> PeerID? { isEmpty ? nil : members[Int(table[slot.index * ranks])].id }
+    package func owner(of slot: Slot) -> PeerID? {
+        isEmpty ? nil : members[Int(table[slot.index * ranks])].id
+    }
 
     /// Returns a new array of up to `copies` distinct peers of the slot, starting with the owner.
-    package func peers(of slot: Slot, copies: Int) -> [PeerID] { peerIndices(of: slot, copies: copies).map { members[Int($0)].id } }
+    package func peers(of slot: Slot, copies: Int) -> [PeerID] {
+        peerIndices(of: slot, copies: copies).map { members[Int($0)].id }
+    }
 
     /// Like ``peers(of:copies:)``, but returns indices into ``members``, in constant time and without allocating.
     package func peerIndices(of slot: Slot, copies: Int) -> ArraySlice<UInt16> {
@@ -109,14 +132,18 @@ extension Placement {
     }
 
     /// Whether the member at `index` is among the slot's first `copies` (1 to 7) peers. This is O(ranks) and does not allocate.
-    package func isReplica(_ index: Int, of slot: Slot, copies: Int) -> Bool { rank(of: index, in: slot) < copies }
+    package func isReplica(_ index: Int, of slot: Slot, copies: Int) -> Bool {
+        rank(of: index, in: slot) < copies
+    }
 
     /// Returns the member's rank in the slot, which is 0 for the owner and 255 if it is not listed. This is O(ranks) and does not allocate.
     package func rank(of index: Int?, in slot: Slot) -> UInt8 {
         guard let index else { return .max }
         var rank = 0
         while rank < ranks {  // This runs for every slot, and iterating over a range is slow in an unoptimised build.
-            if Int(table[slot.index * ranks + rank]) == index { return UInt8(rank) }
+            if Int(table[slot.index * ranks + rank]) == index {
+                return UInt8(rank)
+            }
             rank += 1
         }
         return .max
@@ -132,7 +159,9 @@ extension Placement {
     package func slotCounts(rank: Int) -> [Int] {
         var counts = [Int](repeating: 0, count: members.count)
         guard rank >= 0, rank < ranks else { return counts }
-        for position in stride(from: rank, to: table.count, by: ranks) { counts[Int(table[position])] += 1 }
+        for position in stride(from: rank, to: table.count, by: ranks) {
+            counts[Int(table[position])] += 1
+        }
         return counts
     }
 }

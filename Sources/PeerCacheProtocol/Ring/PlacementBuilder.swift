@@ -36,6 +36,7 @@ struct PlacementBuilder: ~Copyable {
         /// The maximum number of slots at one rank.
         var slotsMax: Int
     }
+
     private let peers: UnsafeMutableBufferPointer<Peer>
     private let zoneCount: Int
     private let preferences: SlotPreferences
@@ -66,11 +67,15 @@ struct PlacementBuilder: ~Copyable {
             let slotsMax = (scaledLimit + 100 * total - 1) / (100 * total)
             peers.append(Peer(member: UInt16(truncatingIfNeeded: index), weight: weight, zone: 0, slotsMax: slotsMax))
         }
-        func zone(_ peer: Int) -> String { members[Int(peers[peer].member)].zone }
+        func zone(_ peer: Int) -> String {
+            members[Int(peers[peer].member)].zone
+        }
         var previous: Int?
         var zoneCount = 0
         for peer in peers.indices.sorted(by: { zone($0) < zone($1) }) {
-            if previous.map({ zone($0) != zone(peer) }) ?? true { zoneCount += 1 }
+            if previous.map({ zone($0) != zone(peer) }) ?? true {
+                zoneCount += 1
+            }
             peers[peer].zone = zoneCount - 1
             previous = peer
         }
@@ -95,7 +100,9 @@ struct PlacementBuilder: ~Copyable {
         for rank in 0..<ranks {
             loads.update(repeating: 0)
             peersWithRoomByZone.update(repeating: 0)
-            for peer in peers { peersWithRoomByZone[peer.zone] += 1 }
+            for peer in peers {
+                peersWithRoomByZone[peer.zone] += 1
+            }
             peersWithRoom = peers.count
             swapCursor = 0
             swapBudget = Self.maxSwapBudget
@@ -111,12 +118,16 @@ struct PlacementBuilder: ~Copyable {
             }
         }
         table = ContiguousArray(unsafeUninitializedCapacity: assignments.count) { table, count in
-            for position in 0..<assignments.count { table.initializeElement(at: position, to: peers[Int(assignments[position])].member) }
+            for position in 0..<assignments.count {
+                table.initializeElement(at: position, to: peers[Int(assignments[position])].member)
+            }
             count = assignments.count
         }
     }
 
-    private func hasRoom(_ peer: Int) -> Bool { loads[peer] < peers[peer].slotsMax }
+    private func hasRoom(_ peer: Int) -> Bool {
+        loads[peer] < peers[peer].slotsMax
+    }
 
     private mutating func addLoad(_ peer: Int) {
         loads[peer] += 1
@@ -132,21 +143,31 @@ struct PlacementBuilder: ~Copyable {
         let start = slot * ranks
         for position in start..<start + rank {
             let replica = Int(assignments[position])
-            if replica == peer || (needsNewZone && peers[replica].zone == peers[peer].zone) { return false }
+            if replica == peer || (needsNewZone && peers[replica].zone == peers[peer].zone) {
+                return false
+            }
         }
         return true
     }
 
     private mutating func choose(_ slot: Int, _ rank: Int) -> Int {
         if hasEligiblePeerWithRoom(slot, rank) {
-            if let peer = nearestWithRoom(slot, rank) { return peer }
+            if let peer = nearestWithRoom(slot, rank) {
+                return peer
+            }
             // In rare cases the preference list is too short. The least loaded peer is then the best choice for balance.
-            if let peer = leastLoaded(slot, rank, where: { hasRoom($0) }) { return peer }
+            if let peer = leastLoaded(slot, rank, where: { hasRoom($0) }) {
+                return peer
+            }
         }
-        if let peer = makeRoom(slot, rank) { return peer }
+        if let peer = makeRoom(slot, rank) {
+            return peer
+        }
         for position in preferences.range(of: slot) {
             let peer = preferences.peer(at: position)
-            if isEligible(peer, slot, rank) { return peer }
+            if isEligible(peer, slot, rank) {
+                return peer
+            }
         }
         // An eligible peer always exists. If a zone is unused, its peers are eligible. Otherwise, every peer not yet listed is eligible.
         return leastLoaded(slot, rank, where: { _ in true }) ?? 0
@@ -155,7 +176,9 @@ struct PlacementBuilder: ~Copyable {
     private func nearestWithRoom(_ slot: Int, _ rank: Int) -> Int? {
         for position in preferences.range(of: slot) {
             let peer = preferences.peer(at: position)
-            if hasRoom(peer), isEligible(peer, slot, rank) { return peer }
+            if hasRoom(peer), isEligible(peer, slot, rank) {
+                return peer
+            }
         }
         return nil
     }
@@ -175,8 +198,12 @@ struct PlacementBuilder: ~Copyable {
     private func leastLoaded(_ slot: Int, _ rank: Int, where allowed: (Int) -> Bool) -> Int? {
         var best: Int?
         for peer in peers.indices where allowed(peer) {
-            if let other = best, loads[other] * peers[peer].weight <= loads[peer] * peers[other].weight { continue }
-            if isEligible(peer, slot, rank) { best = peer }
+            if let other = best, loads[other] * peers[peer].weight <= loads[peer] * peers[other].weight {
+                continue
+            }
+            if isEligible(peer, slot, rank) {
+                best = peer
+            }
         }
         return best
     }

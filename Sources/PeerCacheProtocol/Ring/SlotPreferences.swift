@@ -44,7 +44,9 @@ struct SlotPreferences: ~Copyable {
                 count += 1
             }
         }
-        for slot in 0..<Slot.count { starts[slot + 1] += starts[slot] }
+        for slot in 0..<Slot.count {
+            starts[slot + 1] += starts[slot]
+        }
         visits = .allocate(repeating: 0, count: count)
         // Group the visits by slot with a counting sort. The sort shifts `starts` by one slot, so shift it back. Then sort each list.
         for visit in 0..<count {
@@ -52,9 +54,13 @@ struct SlotPreferences: ~Copyable {
             visits[starts[slot]] = unsorted[visit]
             starts[slot] += 1
         }
-        for slot in stride(from: Slot.count, to: 0, by: -1) { starts[slot] = starts[slot - 1] }
+        for slot in stride(from: Slot.count, to: 0, by: -1) {
+            starts[slot] = starts[slot - 1]
+        }
         starts[0] = 0
-        for slot in 0..<Slot.count { sort(starts[slot], starts[slot + 1]) }
+        for slot in 0..<Slot.count {
+            sort(starts[slot], starts[slot + 1])
+        }
     }
 
     deinit {
@@ -77,9 +83,13 @@ struct SlotPreferences: ~Copyable {
     }
 
     /// Returns the positions of a slot's list, for use with ``peer(at:)``. The range may be empty.
-    func range(of slot: Int) -> Range<Int> { starts[slot]..<starts[slot + 1] }
+    func range(of slot: Int) -> Range<Int> {
+        starts[slot]..<starts[slot + 1]
+    }
 
-    func peer(at position: Int) -> Int { Int(truncatingIfNeeded: visits[position] & 0xFFFF) }
+    func peer(at position: Int) -> Int {
+        Int(truncatingIfNeeded: visits[position] & 0xFFFF)
+    }
 }
 
 /// Generates the order in which one peer visits the slots. Each slot is visited once, at increasing distances.
@@ -103,7 +113,10 @@ struct SlotVisits {
             let hash = withUnsafeBytes(of: bytes) { publicHash($0, seed: seed) }
             return (UInt32(truncatingIfNeeded: hash), UInt32(truncatingIfNeeded: hash >> 32))
         }
-        let (first, second, third, fourth) = (words(1), words(2), words(3), words(4))
+        let first = words(1)
+        let second = words(2)
+        let third = words(3)
+        let fourth = words(4)
         keys = (first.0 | 1, first.1, second.0 | 1, second.1, third.0 | 1, third.1)
         jitter = fourth.0
         jitterStep = fourth.1 | 1

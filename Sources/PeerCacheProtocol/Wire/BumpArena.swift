@@ -31,7 +31,9 @@ package final class BumpArena {
             to: ProtobufCAllocator(
                 alloc: { data, count in BumpArena.allocate(data, count) },
                 free: { _, _ in },  // `reset` frees everything at once.
-                allocator_data: UnsafeMutableRawPointer(state)))
+                allocator_data: UnsafeMutableRawPointer(state)
+            )
+        )
     }
 
     deinit {
@@ -56,7 +58,9 @@ package final class BumpArena {
     /// Call this after handling a frame, so that an idle connection does not retain the memory of its last frame.
     package func releaseExtraBlocks() {
         guard !state.pointee.extraBlocks.isEmpty else { return }
-        for block in state.pointee.extraBlocks { block.deallocate() }
+        for block in state.pointee.extraBlocks {
+            block.deallocate()
+        }
         state.pointee.extraBlocks.removeAll()
         state.pointee.current = first
         state.pointee.currentBytes = Self.blockBytes
@@ -104,8 +108,12 @@ extension BumpArena {
     /// Copies the elements of a repeated field, and returns the count and the address that protobuf-c expects.
     func repeated<Element: BitwiseCopyable>(_ elements: some Collection<Element>) -> (Int, UnsafeMutablePointer<Element>?) {
         let count = elements.count
-        guard count > 0 else { return (0, nil) }
-        guard let memory = Self.allocate(state, count * MemoryLayout<Element>.stride) else { preconditionFailure("Arena cap exceeded") }
+        guard count > 0 else {
+            return (0, nil)
+        }
+        guard let memory = Self.allocate(state, count * MemoryLayout<Element>.stride) else {
+            preconditionFailure("Arena cap exceeded")
+        }
         let copy = UnsafeMutableBufferPointer(start: memory.bindMemory(to: Element.self, capacity: count), count: count)
         _ = copy.initialize(fromContentsOf: elements)
         return (count, copy.baseAddress)

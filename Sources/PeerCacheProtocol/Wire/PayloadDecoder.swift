@@ -17,7 +17,8 @@ package enum PayloadDecoder {
     }
 
     static func unpack<Message, Result>(
-        _ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
+        _ bytes: UnsafeRawBufferPointer,
+        _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
         _ body: (Message) throws(WireError) -> Result
     ) throws(WireError) -> Result {
         let arena = BumpArena()
@@ -30,14 +31,17 @@ package enum PayloadDecoder {
     /// Calls `body` for each bucket of a transfer batch. It also passes the list of cache names that the entries refer to.
     /// - Returns: The number of requested slots that are finished, and the bucket at which the next slot continues.
     package static func transferBatch(
-        _ bytes: UnsafeRawBufferPointer, _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
+        _ bytes: UnsafeRawBufferPointer,
+        _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
     ) throws(WireError) -> (slots: Int, next: Int) {
         try unpack(bytes, peercache__page__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
             let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
             try cacheWatermarks(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
-            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry { try entry(raw, caches: cacheNames.count) }
+            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry {
+                try entry(raw, caches: cacheNames.count)
+            }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
                 let watermark = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
@@ -59,10 +63,14 @@ package enum PayloadDecoder {
         let tags = ValueTags(UnsafeRawBufferPointer(message.tags))
         guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
         return WireEntry(
-            cache: Int(message.cache), key: key,
-            value: UnsafeRawBufferPointer(value), tags: tags,
+            cache: Int(message.cache),
+            key: key,
+            value: UnsafeRawBufferPointer(value),
+            tags: tags,
             stamp: Stamp(clock: message.stamp_clock, origin: message.stamp_origin),
-            ttlMilliseconds: WireDecoder.ttl(message.ttl_ms), kind: kind)
+            ttlMilliseconds: WireDecoder.ttl(message.ttl_ms),
+            kind: kind
+        )
     }
 
     package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
@@ -79,7 +87,8 @@ package enum PayloadDecoder {
 
     /// Decodes a report response. It calls `clearWatermark` for each cache that was cleared.
     package static func reportResponse(
-        _ bytes: UnsafeRawBufferPointer, clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
+        _ bytes: UnsafeRawBufferPointer,
+        clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) -> SlotReport {
         try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
             try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
@@ -88,7 +97,8 @@ package enum PayloadDecoder {
     }
 
     static func times(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?, _ count: Int
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?,
+        _ count: Int
     ) throws(WireError) -> [SlotsSince] {
         guard count <= SlotsSince.countMax else { throw .tooManyItems }
         return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
@@ -97,7 +107,8 @@ package enum PayloadDecoder {
     }
 
     static func cacheWatermarks(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?, _ count: Int,
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?,
+        _ count: Int,
         _ body: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) {
         guard count <= WireLimits.itemsMax else { throw .tooManyItems }
@@ -128,10 +139,14 @@ package enum PayloadDecoder {
                 guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
                 let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
                 return BucketSummary(
-                    index: index, watermark: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
+                    index: index,
+                    watermark: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
                     digest: BucketDigest(
-                        newestUnit: words[BucketDigest.units + 1], cells: Array(words.prefix(BucketDigest.units)),
-                        older: words[BucketDigest.units]))
+                        newestUnit: words[BucketDigest.units + 1],
+                        cells: Array(words.prefix(BucketDigest.units)),
+                        older: words[BucketDigest.units]
+                    )
+                )
             }
         }
     }

@@ -30,7 +30,8 @@ package enum PayloadEncoder {
     static func ownerships(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__Ownership] {
         times.map { time in
             var message = empty(peercache__ownership__init)
-            (message.since, message.slots) = (time.since, arena.data(time.slots.bytes))
+            message.since = time.since
+            message.slots = arena.data(time.slots.bytes)
             return message
         }
     }
@@ -38,7 +39,9 @@ package enum PayloadEncoder {
     static func cacheWatermarks(_ watermarks: [(cache: [UInt8], stamp: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
         watermarks.map { cache, watermark in
             var message = empty(peercache__cache_floor__init)
-            (message.cache, message.clock, message.origin) = (arena.data(cache), watermark.clock, watermark.origin)
+            message.cache = arena.data(cache)
+            message.clock = watermark.clock
+            message.origin = watermark.origin
             return message
         }
     }
@@ -60,11 +63,15 @@ package enum PayloadEncoder {
     }
 
     /// Encodes the message that `fill` sets up. Its fields may point into the arena.
-    static func packed<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void, _ fill: (inout Message, BumpArena) -> Void)
+    static func packed<Message>(
+        _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
+        _ fill: (inout Message, BumpArena) -> Void
+    )
         -> [UInt8]
     {
         BumpArena.withTemporary { arena in
-            var message = empty(initialize), bytes: [UInt8] = []
+            var message = empty(initialize)
+            var bytes: [UInt8] = []
             fill(&message, arena)
             withUnsafePointer(to: &message) { message in
                 let base = WireEncoder.base(of: message)

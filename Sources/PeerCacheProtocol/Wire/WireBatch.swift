@@ -11,6 +11,7 @@ package struct WireEntry {
         /// The value is too large for the batch, and must be fetched individually.
         case deferred = 2
     }
+
     /// The entry's cache, as an index into the list of cache names. ``PayloadDecoder/transferBatch(_:_:)`` provides that list.
     package var cache: Int
     package var key: UnsafeRawBufferPointer
@@ -58,7 +59,9 @@ package struct BatchBuilder: ~Copyable {
     private var entryBytes = 0
     private let arena = BumpArena()
 
-    package init() { arena.reset(cap: .max) }
+    package init() {
+        arena.reset(cap: .max)
+    }
 
     package var isFull: Bool { bytes.count >= Self.bytesTarget || entryCount >= Self.entriesTarget }
 
@@ -68,11 +71,17 @@ package struct BatchBuilder: ~Copyable {
     /// Adds an entry to the current bucket. `name` is called once for each cache.
     /// - Parameter content: The tags followed by the value, or `nil` if the value is too large for the batch.
     package mutating func add(
-        _ cache: CacheIndex, _ key: UnsafeRawBufferPointer, _ content: UnsafeRawBufferPointer?, _ info: EntryInfo, name: () -> [UInt8]
+        _ cache: CacheIndex,
+        _ key: UnsafeRawBufferPointer,
+        _ content: UnsafeRawBufferPointer?,
+        _ info: EntryInfo,
+        name: () -> [UInt8]
     ) {
         var entry = makeEntry(cache, info.stamp, name: name)
         let kind: WireEntry.Kind = info.isTombstone ? .tombstone : content == nil ? .deferred : .value
-        (entry.key, entry.kind, entry.ttl_ms) = (arena.data(key), kind.rawValue, WireEncoder.encoded(info.ttlMilliseconds))
+        entry.key = arena.data(key)
+        entry.kind = kind.rawValue
+        entry.ttl_ms = WireEncoder.encoded(info.ttlMilliseconds)
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)
         } else if let (tags, value) = content.map(info.split) {
@@ -91,7 +100,8 @@ package struct BatchBuilder: ~Copyable {
 
     private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
         var entry = empty(peercache__entry__init)
-        (entry.stamp_clock, entry.stamp_origin) = (stamp.clock, stamp.origin)
+        entry.stamp_clock = stamp.clock
+        entry.stamp_origin = stamp.origin
         entry.cache = cachePositions[cache.value] ?? UInt32(cacheNames.count)
         if entry.cache == cacheNames.count {
             cachePositions[cache.value] = entry.cache
@@ -103,7 +113,9 @@ package struct BatchBuilder: ~Copyable {
     /// Ends the current bucket. The bucket is left out of the batch if it has neither entries nor an eviction watermark.
     /// - Parameter cacheWatermarks: The watermarks of caches whose entries this peer is still fetching.
     package mutating func end(
-        _ bucket: BucketIndex, watermark: Stamp, cacheWatermarks: [(cache: CacheIndex, stamp: Stamp)] = [],
+        _ bucket: BucketIndex,
+        watermark: Stamp,
+        cacheWatermarks: [(cache: CacheIndex, stamp: Stamp)] = [],
         name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
         guard !entries.isEmpty || watermark > .zero else { return }
@@ -111,7 +123,8 @@ package struct BatchBuilder: ~Copyable {
         let perCache = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
-        (message.floor_clock, message.floor_origin) = (watermark.clock, watermark.origin)
+        message.floor_clock = watermark.clock
+        message.floor_origin = watermark.origin
         (message.n_entries, message.entries) = arena.messages(entries)
         (message.n_gathered, message.gathered) = arena.messages(perCache)
         WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
@@ -129,7 +142,8 @@ package struct BatchBuilder: ~Copyable {
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
         let head = PayloadEncoder.packed(peercache__page__init) { [cacheNames] page, arena in
-            (page.slots, page.next) = (UInt32(slots), UInt32(next))
+            page.slots = UInt32(slots)
+            page.next = UInt32(next)
             (page.n_caches, page.caches) = arena.repeated(cacheNames.map { arena.data($0) })
             (page.n_watermarks, page.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
         }
@@ -143,9 +157,13 @@ extension [UInt8] {
     }
 
     mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        if count == 0 { return }  // All empty arrays share one buffer. Setting its count would be reported as a data race.
+        if count == 0 {
+            return
+        }  // All empty arrays share one buffer. Setting its count would be reported as a data race.
         self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
-            if let base = buffer.baseAddress { write(UnsafeMutableRawPointer(base)) }
+            if let base = buffer.baseAddress {
+                write(UnsafeMutableRawPointer(base))
+            }
             initialized = count
         }
     }
@@ -167,5 +185,7 @@ package enum WireAbsence {
     package static let value: [UInt8] = [1]
 
     /// Whether a removal with this payload is a cached absence.
-    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool { value.count == 1 }
+    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool {
+        value.count == 1
+    }
 }

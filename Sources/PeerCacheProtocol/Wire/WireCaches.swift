@@ -25,12 +25,25 @@ package struct WireCache: Hashable, Sendable {
     package static let inputsMax = 32
 
     package init(
-        name: [UInt8], type: UInt32, copies: Int, ackedBy: Int, nearMilliseconds: UInt64, staleMilliseconds: UInt64, isVersioned: Bool,
-        isRelayed: Bool, replaces: [UInt8] = []
+        name: [UInt8],
+        type: UInt32,
+        copies: Int,
+        ackedBy: Int,
+        nearMilliseconds: UInt64,
+        staleMilliseconds: UInt64,
+        isVersioned: Bool,
+        isRelayed: Bool,
+        replaces: [UInt8] = []
     ) {
-        (self.name, self.type, self.copies, self.ackedBy) = (name, type, copies, ackedBy)
-        (self.nearMilliseconds, self.staleMilliseconds) = (nearMilliseconds, staleMilliseconds)
-        (self.isVersioned, self.isRelayed, self.replaces) = (isVersioned, isRelayed, replaces)
+        self.name = name
+        self.type = type
+        self.copies = copies
+        self.ackedBy = ackedBy
+        self.nearMilliseconds = nearMilliseconds
+        self.staleMilliseconds = staleMilliseconds
+        self.isVersioned = isVersioned
+        self.isRelayed = isRelayed
+        self.replaces = replaces
     }
 }
 
@@ -44,7 +57,10 @@ package struct HostOptions: Hashable, Sendable {
     package var storeBytes: UInt64
 
     package init(bypassesTier: Bool = false, staysInRegion: Bool = false, memoryMax: UInt64 = 0, storeBytes: UInt64 = 0) {
-        (self.bypassesTier, self.staysInRegion, self.memoryMax, self.storeBytes) = (bypassesTier, staysInRegion, memoryMax, storeBytes)
+        self.bypassesTier = bypassesTier
+        self.staysInRegion = staysInRegion
+        self.memoryMax = memoryMax
+        self.storeBytes = storeBytes
     }
 }
 
@@ -61,14 +77,22 @@ package enum WireCaches {
 
     private static func encode(_ cache: WireCache, _ arena: BumpArena) -> Peercache__Cache {
         var message = empty(peercache__cache__init)
-        (message.name, message.type, message.replaces) = (arena.data(cache.name), cache.type, arena.data(cache.replaces))
+        message.name = arena.data(cache.name)
+        message.type = cache.type
+        message.replaces = arena.data(cache.replaces)
         (message.n_inputs, message.inputs) = arena.repeated(cache.inputs.map { arena.data($0) })
-        (message.copies, message.acked_by) = (UInt32(clamping: cache.copies), UInt32(clamping: cache.ackedBy))
-        (message.near_ms, message.stale_ms) = (cache.nearMilliseconds, cache.staleMilliseconds)
-        (message.versioned, message.relayed) = (cache.isVersioned ? 1 : 0, cache.isRelayed ? 1 : 0)
+        message.copies = UInt32(clamping: cache.copies)
+        message.acked_by = UInt32(clamping: cache.ackedBy)
+        message.near_ms = cache.nearMilliseconds
+        message.stale_ms = cache.staleMilliseconds
+        message.versioned = cache.isVersioned ? 1 : 0
+        message.relayed = cache.isRelayed ? 1 : 0
         if let options = cache.hostOptions {
-            (message.has_options, message.memory_max, message.store_bytes) = (1, options.memoryMax, options.storeBytes)
-            (message.bypasses_tier, message.stays_in_region) = (options.bypassesTier ? 1 : 0, options.staysInRegion ? 1 : 0)
+            message.has_options = 1
+            message.memory_max = options.memoryMax
+            message.store_bytes = options.storeBytes
+            message.bypasses_tier = options.bypassesTier ? 1 : 0
+            message.stays_in_region = options.staysInRegion ? 1 : 0
         }
         return message
     }
@@ -79,14 +103,24 @@ package enum WireCaches {
             return try WireDecoder.elements(message.caches, message.n_caches).map { raw throws(WireError) in
                 guard raw.n_inputs <= WireCache.inputsMax else { throw .tooManyItems }
                 var cache = WireCache(
-                    name: Array(try WireDecoder.cacheName(raw.name)), type: raw.type, copies: Int(raw.copies), ackedBy: Int(raw.acked_by),
-                    nearMilliseconds: raw.near_ms, staleMilliseconds: raw.stale_ms, isVersioned: raw.versioned != 0,
-                    isRelayed: raw.relayed != 0, replaces: Array(try WireDecoder.cacheName(raw.replaces)))
+                    name: Array(try WireDecoder.cacheName(raw.name)),
+                    type: raw.type,
+                    copies: Int(raw.copies),
+                    ackedBy: Int(raw.acked_by),
+                    nearMilliseconds: raw.near_ms,
+                    staleMilliseconds: raw.stale_ms,
+                    isVersioned: raw.versioned != 0,
+                    isRelayed: raw.relayed != 0,
+                    replaces: Array(try WireDecoder.cacheName(raw.replaces))
+                )
                 cache.inputs = try UnsafeBufferPointer(start: raw.inputs, count: raw.n_inputs).map(WireDecoder.cacheName).map(Array.init)
                 if raw.has_options != 0 {
                     cache.hostOptions = HostOptions(
-                        bypassesTier: raw.bypasses_tier != 0, staysInRegion: raw.stays_in_region != 0, memoryMax: raw.memory_max,
-                        storeBytes: raw.store_bytes)
+                        bypassesTier: raw.bypasses_tier != 0,
+                        staysInRegion: raw.stays_in_region != 0,
+                        memoryMax: raw.memory_max,
+                        storeBytes: raw.store_bytes
+                    )
                 }
                 return cache
             }

@@ -13,7 +13,9 @@ package final class WireDecoder {
 
     /// Returns the memory limit for decoding a frame of `count` bytes. The fixed 256 KiB is for frames with many small items. For example,
     /// a response without a value takes 6 bytes on the wire but about 200 bytes in memory.
-    package static func arenaCap(frameBytes count: Int) -> Int { min(256 * 1024 + 16 * count, 4 * 1024 * 1024) }
+    package static func arenaCap(frameBytes count: Int) -> Int {
+        min(256 * 1024 + 16 * count, 4 * 1024 * 1024)
+    }
 
     package var arenaBytesAllocated: Int { arena.allocatedBytes }
 
@@ -36,11 +38,17 @@ package final class WireDecoder {
             message.n_requests, message.n_responses, message.n_chunks, message.n_gossip, message.n_cancels, message.n_invalidations,
             message.n_chunks_taken,
         ]
-        where count > WireLimits.itemsMax { throw .tooManyItems }
+        where count > WireLimits.itemsMax {
+            throw .tooManyItems
+        }
 
-        if let hello = message.hello { body(.hello(try Self.hello(hello.pointee))) }
+        if let hello = message.hello {
+            body(.hello(try Self.hello(hello.pointee)))
+        }
         for gossip in Self.elements(message.gossip, message.n_gossip) {
-            if let gossip = try Self.gossip(gossip) { body(.gossip(gossip)) }
+            if let gossip = try Self.gossip(gossip) {
+                body(.gossip(gossip))
+            }
         }
         for invalidation in Self.elements(message.invalidations, message.n_invalidations) {
             body(.invalidation(Self.invalidation(invalidation)))
@@ -57,7 +65,9 @@ package final class WireDecoder {
         for count in UnsafeBufferPointer(start: message.chunks_taken, count: message.n_chunks_taken) {
             body(.chunksAcknowledged(chunks: Int(count)))
         }
-        for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) { body(.cancel(id: id)) }
+        for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) {
+            body(.cancel(id: id))
+        }
         if message.goodbye != 0 {
             // A newer peer may send a reason that this version does not know. Close the connection anyway.
             body(.goodbye(message.goodbye.checkedDecrement.flatMap(Goodbye.init(rawValue:)) ?? .idle))
@@ -77,7 +87,9 @@ package final class WireDecoder {
     }
 
     private static func request(_ message: Peercache__Request) throws(WireError) -> WireMessage {
-        guard let kind = RequestKind(rawValue: message.kind) else { return .unknownRequest(id: message.id) }
+        guard let kind = RequestKind(rawValue: message.kind) else {
+            return .unknownRequest(id: message.id)
+        }
         var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
         request.id = message.id
         request.deadlineMilliseconds = message.deadline_ms
@@ -94,7 +106,9 @@ package final class WireDecoder {
         request.placement = request.lease == 0 ? message.placement : 0
         request.quorumCode = message.scheme
         request.expectedStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
-        if message.trace.len <= WireLimits.traceBytesMax { request.trace = UnsafeRawBufferPointer(message.trace) }
+        if message.trace.len <= WireLimits.traceBytesMax {
+            request.trace = UnsafeRawBufferPointer(message.trace)
+        }
         request.tags = try tags(message.tags)
         return .request(request)
     }
@@ -140,11 +154,14 @@ package final class WireDecoder {
         return UnsafeRawBufferPointer(data)
     }
 
-    static func ttl(_ encoded: UInt64) -> UInt64? { encoded == 0 ? nil : encoded - 1 }
+    static func ttl(_ encoded: UInt64) -> UInt64? {
+        encoded == 0 ? nil : encoded - 1
+    }
 
     /// Returns the elements of a repeated message field. protobuf-c never leaves a null pointer among them.
     static func elements<Struct>(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?, _ count: Int
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?,
+        _ count: Int
     ) -> some Collection<Struct> {
         UnsafeBufferPointer(start: pointers, count: count).lazy.map { $0!.pointee }
     }

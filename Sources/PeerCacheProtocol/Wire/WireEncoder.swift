@@ -91,18 +91,25 @@ package enum WireEncoder {
         }
     }
 
-    package static func goodbye(_ goodbye: Goodbye, append: Append) { varint(field: 7, UInt64(goodbye.rawValue) + 1, append) }
+    package static func goodbye(_ goodbye: Goodbye, append: Append) {
+        varint(field: 7, UInt64(goodbye.rawValue) + 1, append)
+    }
 
-    package static func cancel(id: UInt64, append: Append) { varint(field: 8, id, append) }
+    package static func cancel(id: UInt64, append: Append) {
+        varint(field: 8, id, append)
+    }
 
     /// Acknowledges received chunks. Multiple acknowledgements in one frame are added up.
-    package static func acknowledge(chunks: Int, append: Append) { varint(field: 10, UInt64(UInt32(clamping: chunks)), append) }
+    package static func acknowledge(chunks: Int, append: Append) {
+        varint(field: 10, UInt64(UInt32(clamping: chunks)), append)
+    }
 
     package static func invalidation(_ invalidation: WireInvalidation, append: Append) {
         var message = empty(peercache__invalidation__init)
         message.number = invalidation.number
         switch invalidation.subject {
-        case .everything: message.everything = 1
+        case .everything:
+            message.everything = 1
         case .key(let hash, let stamp):
             message.hash = hash
             message.stamp_clock = stamp.clock
@@ -141,10 +148,13 @@ package enum WireEncoder {
         }
     }
 
-    private static func varintBytes(_ value: UInt64) -> Int { value == 0 ? 1 : (70 - value.leadingZeroBitCount) / 7 }
+    private static func varintBytes(_ value: UInt64) -> Int {
+        value == 0 ? 1 : (70 - value.leadingZeroBitCount) / 7
+    }
 
     private static func writeVarint(_ value: UInt64, into destination: UnsafeMutableRawPointer) {
-        var value = value, offset = 0
+        var value = value
+        var offset = 0
         while value >= 0x80 {
             destination.storeBytes(of: UInt8(truncatingIfNeeded: value) | 0x80, toByteOffset: offset, as: UInt8.self)
             value >>= 7

@@ -8,26 +8,36 @@ extension WireEncoder {
     package static func gossip(_ gossip: GossipMessage, append: Append) {
         var message = empty(peercache__gossip__init)
         switch gossip {
-        case .ping(let sequence, let placement, let updates): pack(&message, 3, sequence, placement, updates, append)
-        case .ack(let sequence, let placement, let updates): pack(&message, 4, sequence, placement, updates, append)
-        case .nack(let sequence, let updates): pack(&message, 5, sequence, 0, updates, append)
+        case .ping(let sequence, let placement, let updates):
+            pack(&message, 3, sequence, placement, updates, append)
+        case .ack(let sequence, let placement, let updates):
+            pack(&message, 4, sequence, placement, updates, append)
+        case .nack(let sequence, let updates):
+            pack(&message, 5, sequence, 0, updates, append)
         case .relay(let sequence, let target, let updates):
-            (message.id_high, message.id_low) = (target.high, target.low)
+            message.id_high = target.high
+            message.id_low = target.low
             pack(&message, 6, sequence, 0, updates, append)
-        case .updates(let placement, let updates): pack(&message, 7, 0, placement, updates, append)
+        case .updates(let placement, let updates):
+            pack(&message, 7, 0, placement, updates, append)
         case .accusation(let accusation):
             message.kind = 8
-            (message.id_high, message.id_low) = (accusation.subject.high, accusation.subject.low)
+            message.id_high = accusation.subject.high
+            message.id_low = accusation.subject.low
             message.incarnation = accusation.incarnation
             message.step = UInt32(accusation.step.rawValue) + 1
             pack(&message, field: 5, append)
         case .digest(let digest):
-            (message.kind, message.digest, message.cutoff) = (9, digest.low, digest.cutoff)
+            message.kind = 9
+            message.digest = digest.low
+            message.cutoff = digest.cutoff
             pack(&message, words: [digest.high], append)
         case .ranges(let cutoff, let sums):
-            (message.kind, message.cutoff) = (10, cutoff)
+            message.kind = 10
+            message.cutoff = cutoff
             pack(&message, words: sums, append)
-        case .summary(let summary): pack(&message, summary, append)
+        case .summary(let summary):
+            pack(&message, summary, append)
         case .fetch(let ids):
             message.kind = 12
             pack(&message, words: ids.flatMap { [$0.high, $0.low] }, append)
@@ -35,7 +45,8 @@ extension WireEncoder {
             message.kind = 2
             pack(&message, members: members.map { MemberUpdate($0, withRecord: true) }, append)
         case .unreachable(let address):
-            (message.kind, message.port) = (13, UInt32(address.port))
+            message.kind = 13
+            message.port = UInt32(address.port)
             var host = address.host
             host.withUTF8 { bytes in
                 message.host = .init(UnsafeRawBufferPointer(bytes))
@@ -45,24 +56,39 @@ extension WireEncoder {
     }
 
     private static func pack(
-        _ message: inout Peercache__Gossip, _ kind: UInt32, _ sequence: UInt64, _ placement: UInt64, _ updates: [MemberUpdate],
+        _ message: inout Peercache__Gossip,
+        _ kind: UInt32,
+        _ sequence: UInt64,
+        _ placement: UInt64,
+        _ updates: [MemberUpdate],
         _ append: Append
     ) {
-        (message.kind, message.sequence, message.digest) = (kind, sequence, placement)
-        if updates.isEmpty { return pack(&message, field: 5, append) }
+        message.kind = kind
+        message.sequence = sequence
+        message.digest = placement
+        if updates.isEmpty {
+            return pack(&message, field: 5, append)
+        }
         pack(&message, members: updates, append)
     }
 
     private static func pack(_ message: inout Peercache__Gossip, _ summary: TableSummary, _ append: Append) {
-        (message.kind, message.cutoff, message.wants_reply) = (11, summary.cutoff, summary.isComplete ? 1 : 0)
-        (message.id_high, message.id_low) = (summary.from.high, summary.from.low)
+        message.kind = 11
+        message.cutoff = summary.cutoff
+        message.wants_reply = summary.isComplete ? 1 : 0
+        message.id_high = summary.from.high
+        message.id_low = summary.from.low
         let words = ([summary.through] + summary.entries.map(\.id)).flatMap { [$0.high, $0.low] }
         let states = summary.entries.map { UInt64($0.incarnation) << 3 | UInt64($0.status.rawValue) }
         pack(&message, words: words, states: states, append)
     }
 
     private static func pack(
-        _ message: inout Peercache__Gossip, members: [MemberUpdate] = [], words: [UInt64] = [], states: [UInt64] = [], _ append: Append
+        _ message: inout Peercache__Gossip,
+        members: [MemberUpdate] = [],
+        words: [UInt64] = [],
+        states: [UInt64] = [],
+        _ append: Append
     ) {
         BumpArena.withTemporary { arena in
             (message.n_members, message.members) = arena.messages(members.map { Peercache__Member($0, in: arena) })
@@ -80,12 +106,18 @@ extension WireDecoder {
         guard message.n_members <= WireLimits.membersMax, message.n_words <= 2 * WireLimits.membersMax + 2 else { throw .tooManyItems }
         let words = UnsafeBufferPointer(start: message.words, count: message.n_words)
         switch message.kind {
-        case 2: return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
-        case 3: return .ping(sequence: message.sequence, placement: message.digest, updates: try updates(message))
-        case 4: return .ack(sequence: message.sequence, placement: message.digest, updates: try updates(message))
-        case 5: return .nack(sequence: message.sequence, updates: try updates(message))
-        case 6: return .relay(sequence: message.sequence, target: id, updates: try updates(message))
-        case 7: return .updates(placement: message.digest, try updates(message))
+        case 2:
+            return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
+        case 3:
+            return .ping(sequence: message.sequence, placement: message.digest, updates: try updates(message))
+        case 4:
+            return .ack(sequence: message.sequence, placement: message.digest, updates: try updates(message))
+        case 5:
+            return .nack(sequence: message.sequence, updates: try updates(message))
+        case 6:
+            return .relay(sequence: message.sequence, target: id, updates: try updates(message))
+        case 7:
+            return .updates(placement: message.digest, try updates(message))
         case 8:
             // Ignore the message if a newer peer has sent a step that this version does not know.
             guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
@@ -94,15 +126,19 @@ extension WireDecoder {
         case 9:
             guard let high = words.first else { throw .badMember }
             return .digest(TableDigest(low: message.digest, high: high, cutoff: message.cutoff))
-        case 10: return .ranges(cutoff: message.cutoff, sums: Array(words))
-        case 11: return .summary(try summary(message, words))
-        case 12: return .fetch(try ids(words[...]))
+        case 10:
+            return .ranges(cutoff: message.cutoff, sums: Array(words))
+        case 11:
+            return .summary(try summary(message, words))
+        case 12:
+            return .fetch(try ids(words[...]))
         case 13:
             guard let port = UInt16(exactly: message.port), message.host.len <= 255,
                 let host = String(validating: UnsafeRawBufferPointer(message.host), as: UTF8.self)
             else { throw .badMember }
             return .unreachable(PeerAddress(host: host, port: port))
-        default: return nil
+        default:
+            return nil
         }
     }
 
@@ -117,7 +153,8 @@ extension WireDecoder {
 
     private static func summary(_ message: Peercache__Gossip, _ words: UnsafeBufferPointer<UInt64>) throws(WireError) -> TableSummary {
         guard words.count >= 2, words.count - 2 == 2 * message.n_states else { throw .badMember }
-        let ids = try ids(words.dropFirst(2)), states = UnsafeBufferPointer(start: message.states, count: message.n_states)
+        let ids = try ids(words.dropFirst(2))
+        let states = UnsafeBufferPointer(start: message.states, count: message.n_states)
         var entries: [TableSummary.Entry] = []
         entries.reserveCapacity(ids.count)
         for (id, state) in zip(ids, states) {
@@ -126,7 +163,8 @@ extension WireDecoder {
             else { throw .badMember }
             entries.append(TableSummary.Entry(id: id, incarnation: incarnation, status: status))
         }
-        let from = PeerID(high: message.id_high, low: message.id_low), through = PeerID(high: words[0], low: words[1])
+        let from = PeerID(high: message.id_high, low: message.id_low)
+        let through = PeerID(high: words[0], low: words[1])
         return TableSummary(from: from, through: through, entries: entries, isComplete: message.wants_reply != 0, cutoff: message.cutoff)
     }
 }

@@ -13,19 +13,28 @@ package struct WireListing: Hashable, Sendable {
     /// The keys of a response, encoded as ``WireKeys``.
     package var keys: [UInt8]
 
-    package init(next: Int, slots: SlotSet = SlotSet(), keys: [UInt8] = []) { (self.next, self.slots, self.keys) = (next, slots, keys) }
+    package init(next: Int, slots: SlotSet = SlotSet(), keys: [UInt8] = []) {
+        self.next = next
+        self.slots = slots
+        self.keys = keys
+    }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
         self = try PayloadDecoder.unpack(bytes, peercache__listing__init) { message throws(WireError) in
             guard message.next <= UInt32(BucketIndex.count) else { throw .undecodable }
             return WireListing(
-                next: Int(message.next), slots: try PayloadDecoder.slots(message.slots), keys: Array(UnsafeRawBufferPointer(message.keys)))
+                next: Int(message.next),
+                slots: try PayloadDecoder.slots(message.slots),
+                keys: Array(UnsafeRawBufferPointer(message.keys))
+            )
         }
     }
 
     package var bytes: [UInt8] {
         PayloadEncoder.packed(peercache__listing__init) { message, arena in
-            (message.next, message.slots, message.keys) = (UInt32(clamping: next), arena.data(slots.bytes), arena.data(keys))
+            message.next = UInt32(clamping: next)
+            message.slots = arena.data(slots.bytes)
+            message.keys = arena.data(keys)
         }
     }
 }
@@ -34,7 +43,11 @@ extension ByteStore {
     /// Builds the response to a request for a cache's keys, starting at the bucket `first`.
     /// - Parameter incomplete: The slots in which this store may lack keys. If the listing covers such a slot, the response reports it.
     package func keys(
-        of cache: CacheIndex, from first: Int, now: Tick, isWanted: (Slot) -> Bool, incomplete: SlotSet = SlotSet()
+        of cache: CacheIndex,
+        from first: Int,
+        now: Tick,
+        isWanted: (Slot) -> Bool,
+        incomplete: SlotSet = SlotSet()
     ) -> WireListing {
         var keys: [UInt8] = []
         let next = listKeys(of: cache, from: first, now: now, isWanted: isWanted) { key in

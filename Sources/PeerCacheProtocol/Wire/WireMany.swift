@@ -12,7 +12,8 @@ package struct WireKeys: Sequence {
     /// Validates the list in linear time. Returns `nil` if it is truncated, a key is too long, or there are too many keys.
     package init?(_ bytes: UnsafeRawBufferPointer, countMax: Int = WireLimits.keysMax) {
         self.bytes = bytes
-        var position = 0, count = 0
+        var position = 0
+        var count = 0
         while position < bytes.count {
             guard count < countMax, Self.readKey(bytes, at: &position) != nil else { return nil }
             count += 1
@@ -27,18 +28,23 @@ package struct WireKeys: Sequence {
         bytes.append(contentsOf: key)
     }
 
-    package func makeIterator() -> Iterator { Iterator(bytes: bytes) }
+    package func makeIterator() -> Iterator {
+        Iterator(bytes: bytes)
+    }
 
     package struct Iterator: IteratorProtocol {
         fileprivate let bytes: UnsafeRawBufferPointer
         fileprivate var position = 0
 
-        package mutating func next() -> UnsafeRawBufferPointer? { WireKeys.readKey(bytes, at: &position) }
+        package mutating func next() -> UnsafeRawBufferPointer? {
+            WireKeys.readKey(bytes, at: &position)
+        }
     }
 
     fileprivate static func readKey(_ bytes: UnsafeRawBufferPointer, at position: inout Int) -> UnsafeRawBufferPointer? {
         guard bytes.count - position >= lengthBytes else { return nil }
-        let count = Int(bytes[position]) | Int(bytes[position + 1]) << 8, start = position + lengthBytes
+        let count = Int(bytes[position]) | Int(bytes[position + 1]) << 8
+        let start = position + lengthBytes
         guard count <= WireLimits.keyBytesMax, count <= bytes.count - start else { return nil }
         position = start + count
         return UnsafeRawBufferPointer(rebasing: bytes[start..<position])
@@ -51,11 +57,14 @@ package struct WirePairs: Sequence, IteratorProtocol {
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
 
-    package init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+    package init(_ bytes: UnsafeRawBufferPointer) {
+        self.bytes = bytes
+    }
 
     package mutating func next() -> (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer)? {
         guard let key = WireKeys.readKey(bytes, at: &position), bytes.count - position >= 4 else { return nil }
-        let count = Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: UInt32.self))), start = position + 4
+        let count = Int(UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: UInt32.self)))
+        let start = position + 4
         guard count <= bytes.count - start else { return nil }
         position = start + count
         return (key, UnsafeRawBufferPointer(rebasing: bytes[start..<position]))
@@ -78,7 +87,9 @@ package struct WireItem: Hashable, Sendable {
         package var tags: ValueTags
 
         package init(stamp: Stamp, ttlMilliseconds: UInt64?, tags: ValueTags = .empty) {
-            (self.stamp, self.ttlMilliseconds, self.tags) = (stamp, ttlMilliseconds, tags)
+            self.stamp = stamp
+            self.ttlMilliseconds = ttlMilliseconds
+            self.tags = tags
         }
     }
 
@@ -97,18 +108,29 @@ package struct WireItem: Hashable, Sendable {
 /// - if such a value has tags, their length (2 bytes) and the tags;
 /// - the value.
 package struct WireItems: Sequence, IteratorProtocol {
-    private enum Kind: UInt16 { case absent = 0, value = 1, valueWithMetadata = 2, unloaded = 3, valueWithTags = 4 }
+    private enum Kind: UInt16 {
+        case absent = 0
+        case value = 1
+        case valueWithMetadata = 2
+        case unloaded = 3
+        case valueWithTags = 4
+    }
 
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
 
     /// - Parameter bytes: The payload. Iteration stops at the first malformed item, and the remaining keys are requested individually.
-    package init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
+    package init(_ bytes: UnsafeRawBufferPointer) {
+        self.bytes = bytes
+    }
 
     package mutating func next() -> WireItem? {
         guard let head: UInt64 = number(), let kind = Kind(rawValue: UInt16(truncatingIfNeeded: head >> 16)) else { return nil }
-        let index = Int(head & 0xFFFF), count = Int(head >> 32)
-        if kind == .absent || kind == .unloaded { return WireItem(index: index, value: nil, metadata: nil, isUnloaded: kind == .unloaded) }
+        let index = Int(head & 0xFFFF)
+        let count = Int(head >> 32)
+        if kind == .absent || kind == .unloaded {
+            return WireItem(index: index, value: nil, metadata: nil, isUnloaded: kind == .unloaded)
+        }
         var metadata: WireItem.NearCacheMetadata?
         if kind == .valueWithMetadata || kind == .valueWithTags {
             guard let ttl: UInt64 = number(), let clock: UInt64 = number(), let origin: UInt32 = number() else { return nil }
@@ -135,16 +157,24 @@ package struct WireItems: Sequence, IteratorProtocol {
 
     // MARK: Writing
 
-    package static func append(absent index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .absent, 0)) }
+    package static func append(absent index: Int, to bytes: inout [UInt8]) {
+        bytes.append(littleEndian: head(index, .absent, 0))
+    }
 
     /// Appends the item for a miss in a cache that has no loader.
-    package static func append(unloaded index: Int, to bytes: inout [UInt8]) { bytes.append(littleEndian: head(index, .unloaded, 0)) }
+    package static func append(unloaded index: Int, to bytes: inout [UInt8]) {
+        bytes.append(littleEndian: head(index, .unloaded, 0))
+    }
 
     package static func append(
-        _ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?, to bytes: inout [UInt8]
+        _ index: Int,
+        _ value: UnsafeRawBufferPointer,
+        _ metadata: WireItem.NearCacheMetadata?,
+        to bytes: inout [UInt8]
     ) {
         bytes.append(
-            littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithMetadata : .valueWithTags } ?? .value, value.count))
+            littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithMetadata : .valueWithTags } ?? .value, value.count)
+        )
         if let metadata {
             bytes.append(littleEndian: WireEncoder.encoded(metadata.ttlMilliseconds))
             bytes.append(littleEndian: metadata.stamp.clock)

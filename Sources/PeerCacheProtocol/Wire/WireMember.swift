@@ -7,7 +7,8 @@ extension Peercache__Member {
     /// Encodes a membership update, storing its strings in the arena. If the update has no record, the record's fields stay empty.
     init(_ update: MemberUpdate, in arena: BumpArena) {
         self = empty(peercache__member__init)
-        (id_high, id_low) = (update.id.high, update.id.low)
+        id_high = update.id.high
+        id_low = update.id.low
         incarnation = update.incarnation
         status = UInt32(update.status.rawValue)
         hlc = update.recordTimestamp
@@ -15,13 +16,15 @@ extension Peercache__Member {
         since = update.since
         accuser = update.accuser
         guard let record = update.record else { return }
-        (host, port) = (arena.data(record.address.host.utf8), UInt32(record.address.port))
+        host = arena.data(record.address.host.utf8)
+        port = UInt32(record.address.port)
         name = arena.data(record.name.utf8)
         zone = arena.data(record.zone.utf8)
         region = arena.data(record.region.utf8)
         metadata = arena.data(record.metadata)
         weight = UInt32(record.weight)
-        (version_low, version_high) = (UInt32(record.versionLow), UInt32(record.versionHigh))
+        version_low = UInt32(record.versionLow)
+        version_high = UInt32(record.versionHigh)
         started = record.started
     }
 }
@@ -55,7 +58,8 @@ extension Member {
             throw .badMember
         }
         var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
-        (record.incarnation, record.hlc) = (message.incarnation, message.hlc)
+        record.incarnation = message.incarnation
+        record.hlc = message.hlc
         // A newer peer may send a cause that this version does not know. The member is dead regardless.
         let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
         self.init(record, status: status, cause: cause, since: message.since)
@@ -82,5 +86,7 @@ extension UInt32 {
 }
 
 extension UnsafeRawBufferPointer {
-    init(_ data: ProtobufCBinaryData) { self.init(start: data.len == 0 ? nil : data.data, count: data.data == nil ? 0 : data.len) }
+    init(_ data: ProtobufCBinaryData) {
+        self.init(start: data.len == 0 ? nil : data.data, count: data.data == nil ? 0 : data.len)
+    }
 }

@@ -17,7 +17,9 @@ package struct NearRenewal: Hashable, Sendable {
         package func forEach(_ body: (_ key: UnsafeRawBufferPointer, _ clock: UInt64) -> Void) {
             keys.withUnsafeBytes { bytes in
                 guard let keys = WireKeys(bytes, countMax: clocks.count) else { return }
-                for (key, clock) in zip(keys, clocks) { body(key, clock) }
+                for (key, clock) in zip(keys, clocks) {
+                    body(key, clock)
+                }
             }
         }
     }
@@ -29,7 +31,10 @@ package struct NearRenewal: Hashable, Sendable {
     package var position: UInt64
     package var reads: [Reads]
 
-    package init(position: UInt64 = 0, reads: [Reads] = []) { (self.position, self.reads) = (position, reads) }
+    package init(position: UInt64 = 0, reads: [Reads] = []) {
+        self.position = position
+        self.reads = reads
+    }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
         self = try PayloadDecoder.unpack(bytes, peercache__near_renewal__init) { message throws(WireError) in
@@ -40,8 +45,10 @@ package struct NearRenewal: Hashable, Sendable {
                 let keys = UnsafeRawBufferPointer(raw.keys)
                 guard WireKeys(keys, countMax: raw.n_clocks)?.count == raw.n_clocks else { throw .undecodable }
                 return Reads(
-                    cache: Array(try WireDecoder.cacheName(raw.cache)), keys: Array(keys),
-                    clocks: Array(UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks)))
+                    cache: Array(try WireDecoder.cacheName(raw.cache)),
+                    keys: Array(keys),
+                    clocks: Array(UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks))
+                )
             }
             return NearRenewal(position: message.position, reads: reads)
         }
@@ -53,10 +60,12 @@ package struct NearRenewal: Hashable, Sendable {
             (message.n_reads, message.reads) = arena.messages(
                 reads.map { reads in
                     var raw = empty(peercache__near_reads__init)
-                    (raw.cache, raw.keys) = (arena.data(reads.cache), arena.data(reads.keys))
+                    raw.cache = arena.data(reads.cache)
+                    raw.keys = arena.data(reads.keys)
                     (raw.n_clocks, raw.clocks) = arena.repeated(reads.clocks)
                     return raw
-                })
+                }
+            )
         }
     }
 }
@@ -82,7 +91,10 @@ package struct NearConfirmation: Hashable, Sendable {
     package var removals: [Removals] = []
 
     package init(number: UInt64, position: UInt64, lostSlots: SlotSet = SlotSet(), removals: [Removals] = []) {
-        (self.number, self.position, self.lostSlots, self.removals) = (number, position, lostSlots, removals)
+        self.number = number
+        self.position = position
+        self.lostSlots = lostSlots
+        self.removals = removals
     }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -95,29 +107,39 @@ package struct NearConfirmation: Hashable, Sendable {
                 let tags = UnsafeBufferPointer(start: raw.tags, count: raw.n_tags)
                 let clocks = UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks)
                 return Removals(
-                    cache: Array(try WireDecoder.cacheName(raw.cache)), clearedThrough: raw.cleared,
+                    cache: Array(try WireDecoder.cacheName(raw.cache)),
+                    clearedThrough: raw.cleared,
                     tags: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
-                    isIncomplete: raw.incomplete != 0)
+                    isIncomplete: raw.incomplete != 0
+                )
             }
             return NearConfirmation(
-                number: message.number, position: message.position, lostSlots: try PayloadDecoder.slots(message.lost_slots),
-                removals: removals)
+                number: message.number,
+                position: message.position,
+                lostSlots: try PayloadDecoder.slots(message.lost_slots),
+                removals: removals
+            )
         }
     }
 
     package var bytes: [UInt8] {
         PayloadEncoder.packed(peercache__near_confirmation__init) { message, arena in
-            (message.number, message.position) = (number, position)
-            if !lostSlots.isEmpty { message.lost_slots = arena.data(lostSlots.bytes) }
+            message.number = number
+            message.position = position
+            if !lostSlots.isEmpty {
+                message.lost_slots = arena.data(lostSlots.bytes)
+            }
             (message.n_removals, message.removals) = arena.messages(
                 removals.map { removals in
                     var raw = empty(peercache__near_removals__init)
-                    (raw.cache, raw.cleared) = (arena.data(removals.cache), removals.clearedThrough)
+                    raw.cache = arena.data(removals.cache)
+                    raw.cleared = removals.clearedThrough
                     (raw.n_tags, raw.tags) = arena.repeated(removals.tags.map(\.tag.rawValue))
                     (raw.n_clocks, raw.clocks) = arena.repeated(removals.tags.map(\.clock))
                     raw.incomplete = removals.isIncomplete ? 1 : 0
                     return raw
-                })
+                }
+            )
         }
     }
 }

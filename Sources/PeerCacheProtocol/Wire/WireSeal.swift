@@ -6,7 +6,9 @@ internal import PeerCacheStore
 extension PayloadEncoder {
     package static func seal(_ seal: Seal, _ sizes: QuorumSizes) -> [UInt8] {
         packed(peercache__seal__init) { message, arena in
-            (message.copies, message.read_from, message.acked_by) = (UInt32(sizes.copies), UInt32(sizes.readFrom), UInt32(sizes.ackedBy))
+            message.copies = UInt32(sizes.copies)
+            message.read_from = UInt32(sizes.readFrom)
+            message.acked_by = UInt32(sizes.ackedBy)
             message.query = seal.isQuery ? 1 : 0
             message.since = seal.since
             message.slots = arena.data(seal.slots.bytes)
@@ -15,11 +17,14 @@ extension PayloadEncoder {
     }
 
     package static func sealAnswer(
-        _ response: SealResponse, clearWatermarks: [(cache: [UInt8], stamp: Stamp)]
+        _ response: SealResponse,
+        clearWatermarks: [(cache: [UInt8], stamp: Stamp)]
     ) -> [UInt8] {
         packed(peercache__seal_answer__init) { message, arena in
-            (message.voting, message.empty) = (arena.data(response.voting.bytes), arena.data(response.empty.bytes))
-            (message.founded, message.founding) = (arena.data(response.previouslyVoted.bytes), arena.data(response.bootstrapped.bytes))
+            message.voting = arena.data(response.voting.bytes)
+            message.empty = arena.data(response.empty.bytes)
+            message.founded = arena.data(response.previouslyVoted.bytes)
+            message.founding = arena.data(response.bootstrapped.bytes)
             message.since = response.since
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
             (message.n_forgotten, message.forgotten) = arena.messages(ownerships(response.discardTimes, arena))
@@ -29,7 +34,8 @@ extension PayloadEncoder {
 
     private static func openList(_ open: OpenList, _ arena: BumpArena) -> Peercache__OpenList {
         var message = empty(peercache__open_list__init)
-        (message.entered, message.since) = (open.list.adoptedAt, open.list.since)
+        message.entered = open.list.adoptedAt
+        message.since = open.list.since
         (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
         (message.n_voted, message.voted) = arena.repeated(open.list.votedPlacements)
         (message.n_closers, message.closers) = arena.repeated(open.list.closingPlacements)
@@ -45,7 +51,9 @@ extension PayloadDecoder {
 
     package static func seal(_ bytes: UnsafeRawBufferPointer, placement: UInt64) throws(WireError) -> (Seal, QuorumSizes) {
         try unpack(bytes, peercache__seal__init) { message throws(WireError) in
-            let (copies, readFrom, ackedBy) = (Int(message.copies), Int(message.read_from), Int(message.acked_by))
+            let copies = Int(message.copies)
+            let readFrom = Int(message.read_from)
+            let ackedBy = Int(message.acked_by)
             guard let sizes = QuorumSizes(copies: copies, readFrom: readFrom, ackedBy: ackedBy) else { throw .undecodable }
             let lists = try lists(message.lists, message.n_lists)
             let slots = try slots(message.slots)
@@ -56,7 +64,8 @@ extension PayloadDecoder {
 
     /// Decodes the response to a seal. The closure is called as in ``reportResponse(_:clearWatermark:)``.
     package static func sealAnswer(
-        _ bytes: UnsafeRawBufferPointer, clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
+        _ bytes: UnsafeRawBufferPointer,
+        clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) -> SealResponse {
         try unpack(bytes, peercache__seal_answer__init) { message throws(WireError) in
             try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
@@ -71,7 +80,8 @@ extension PayloadDecoder {
     }
 
     private static func lists(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__OpenList>?>?, _ count: Int
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__OpenList>?>?,
+        _ count: Int
     ) throws(WireError) -> [OpenList] {
         guard count <= listsMax else { throw .tooManyItems }
         return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
@@ -84,9 +94,13 @@ extension PayloadDecoder {
             guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
             let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
             let list = VoterList(
-                voters: voters, since: raw.since, adoptedAt: raw.entered, votedPlacements: voted,
+                voters: voters,
+                since: raw.since,
+                adoptedAt: raw.entered,
+                votedPlacements: voted,
                 votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
-                closingPlacements: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers)))
+                closingPlacements: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers))
+            )
             return OpenList(list: list, slots: slots)
         }
     }

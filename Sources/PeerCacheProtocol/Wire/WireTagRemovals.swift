@@ -12,7 +12,10 @@ package struct WireTagRemovals: Hashable, Sendable {
     /// that it knows. The list is empty in a forwarded request.
     package var recipients: [UInt32]
 
-    package init(records: [TagRemovalRecord], recipients: [UInt32] = []) { (self.records, self.recipients) = (records, recipients) }
+    package init(records: [TagRemovalRecord], recipients: [UInt32] = []) {
+        self.records = records
+        self.recipients = recipients
+    }
 
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
         self = try PayloadDecoder.unpack(bytes, peercache__tag_removals__init) { message throws(WireError) in
@@ -22,7 +25,8 @@ package struct WireTagRemovals: Hashable, Sendable {
             let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
             return WireTagRemovals(
                 records: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
-                recipients: Array(UnsafeBufferPointer(start: message.recipients, count: message.n_recipients)))
+                recipients: Array(UnsafeBufferPointer(start: message.recipients, count: message.n_recipients))
+            )
         }
     }
 

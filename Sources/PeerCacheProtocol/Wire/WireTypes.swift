@@ -88,8 +88,10 @@ package enum RequestKind: UInt32, Sendable {
     /// Whether the request's payload is an application value.
     package var carriesValue: Bool {
         switch self {
-        case .set, .apply, .store, .fill, .change: true
-        default: false
+        case .set, .apply, .store, .fill, .change:
+            true
+        default:
+            false
         }
     }
 }
@@ -97,11 +99,19 @@ package enum RequestKind: UInt32, Sendable {
 /// The bits of `Request.flags`. Their meaning depends on the kind of request.
 package struct RequestFlags: OptionSet, Sendable {
     package let rawValue: UInt32
-    package init(rawValue: UInt32) { self.rawValue = rawValue }
+
+    package init(rawValue: UInt32) {
+        self.rawValue = rawValue
+    }
 
     // Other modules would call the unspecialized versions of these methods that `OptionSet` provides.
-    package func contains(_ flags: RequestFlags) -> Bool { rawValue & flags.rawValue == flags.rawValue }
-    package mutating func formUnion(_ flags: RequestFlags) { self = RequestFlags(rawValue: rawValue | flags.rawValue) }
+    package func contains(_ flags: RequestFlags) -> Bool {
+        rawValue & flags.rawValue == flags.rawValue
+    }
+
+    package mutating func formUnion(_ flags: RequestFlags) {
+        self = RequestFlags(rawValue: rawValue | flags.rawValue)
+    }
 
     /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
@@ -227,7 +237,13 @@ package enum WireLimits {
 
 /// The reason for a miss. The raw values are sent on the wire, so they can be added but never changed.
 package enum WireMiss: UInt32, Sendable, CaseIterable {
-    case neverHeld = 1, expired, evicted, removed, removedByTag, undecodable, ownerLost
+    case neverHeld = 1
+    case expired
+    case evicted
+    case removed
+    case removedByTag
+    case undecodable
+    case ownerLost
 }
 
 /// A request in its wire form. Its pointers are valid only during the call that receives it, and must not be stored.
@@ -251,21 +267,25 @@ package struct WireRequest {
     package var chunkedBytes: UInt64 = 0
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
+
     /// The update lock token. `look` returns it, and `change` sends it back. It is stored in `placement`.
     package var updateLock: UInt64 {
         get { placement }
         set { placement = newValue }
     }
+
     /// In an `outdate` request, the digest of the value that the receiver may keep. It is stored in the `placement` field.
     package var digest: UInt64 {
         get { placement }
         set { placement = newValue }
     }
+
     /// In a `setMany` request, the jitter that shortens each value's time to live. It is stored in the `placement` field.
     package var jitter: Jitter {
         get { Jitter(scaledFraction: placement) }
         set { placement = newValue.scaledFraction }
     }
+
     /// In a `fill` request, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
     /// The quorum sizes of a strict cache (``QuorumSizes/code``), or zero for other caches.
@@ -333,6 +353,7 @@ package struct WireInvalidation: Hashable, Sendable {
         /// All entries that came from the sender are stale.
         case everything
     }
+
     package var subject: Subject
     /// The sequence number. Each sender numbers its invalidations to each receiver consecutively.
     package var number: UInt64
@@ -366,7 +387,9 @@ package struct SettingsFingerprint: Hashable, Sendable {
     package var slots = UInt32(Slot.count)
     package var bucketsPerSlot = UInt32(BucketIndex.perSlot)
 
-    package init(hashKey: UInt64) { self.hashKey = hashKey }
+    package init(hashKey: UInt64) {
+        self.hashKey = hashKey
+    }
 }
 
 /// One item of a frame.
@@ -386,7 +409,14 @@ package enum WireMessage {
 
 /// The reason why a frame was rejected. The connection that carried it is closed.
 package enum WireError: Error, Hashable, Sendable {
-    case frameTooLong, undecodable, tooManyItems, keyTooLong, nameTooLong, badMember, misplacedHello, badChunk
+    case frameTooLong
+    case undecodable
+    case tooManyItems
+    case keyTooLong
+    case nameTooLong
+    case badMember
+    case misplacedHello
+    case badChunk
     /// An observer sent a message that only members may send.
     case forbidden
     /// An encrypted frame was modified, forged, replayed or dropped in transit, or has an invalid length.

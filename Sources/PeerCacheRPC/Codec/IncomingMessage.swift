@@ -5,7 +5,9 @@ package struct IncomingMessage {
     fileprivate var wire: WireRequest
 
     package init(_ wire: WireRequest, on connection: PeerConnection) {
-        (self.wire, request, reply) = (wire, Request(wire, from: connection.role), Reply(id: wire.id, connection: connection))
+        self.wire = wire
+        request = Request(wire, from: connection.role)
+        reply = Reply(id: wire.id, connection: connection)
     }
 
     package var cache: UnsafeRawBufferPointer { wire.cache }
@@ -25,10 +27,15 @@ package struct IncomingMessage {
 // This is safe because `message` is immutable, and its dangling pointers are replaced before anything reads them.
 package struct DeferredMessage: @unchecked Sendable {
     private let message: IncomingMessage
-    private let key: [UInt8], value: [UInt8], tags: [UInt8]
+    private let key: [UInt8]
+    private let value: [UInt8]
+    private let tags: [UInt8]
 
     package init(_ message: IncomingMessage) {
-        (self.message, key, value, tags) = (message, Array(message.key), Array(message.body), Array(message.wire.tags))
+        self.message = message
+        key = Array(message.key)
+        value = Array(message.body)
+        tags = Array(message.wire.tags)
     }
 
     /// Calls `body` with the copied message. The cache name was not copied, so it is empty.
@@ -37,7 +44,11 @@ package struct DeferredMessage: @unchecked Sendable {
             value.withUnsafeBytes { value in
                 tags.withUnsafeBytes { tags in
                     var copy = message
-                    (copy.wire.key, copy.wire.value, copy.wire.tags, copy.wire.cache, copy.wire.trace) = (key, value, tags, .empty, .empty)
+                    copy.wire.key = key
+                    copy.wire.value = value
+                    copy.wire.tags = tags
+                    copy.wire.cache = .empty
+                    copy.wire.trace = .empty
                     body(copy)
                 }
             }
@@ -58,14 +69,27 @@ package protocol MessageHandler: AnyObject, Sendable {
 package final class MessageDecoder: PeerRequestHandler {
     private let handler: any MessageHandler
 
-    package init(_ handler: any MessageHandler) { self.handler = handler }
+    package init(_ handler: any MessageHandler) {
+        self.handler = handler
+    }
 
     package func handle(_ request: WireRequest, on connection: PeerConnection) {
         continueTrace(request.trace) { handler.handle(IncomingMessage(request, on: connection)) }
     }
 
-    package func cancelled(requestID: UInt64, on connection: PeerConnection) { handler.cancelled(requestID: requestID, on: connection) }
-    package func invalidated(_ invalidation: WireInvalidation, by peer: PeerID) { handler.invalidated(invalidation, by: peer) }
-    package func opened(_ connection: PeerConnection) { handler.opened(connection) }
-    package func closed(_ connection: PeerConnection) { handler.closed(connection) }
+    package func cancelled(requestID: UInt64, on connection: PeerConnection) {
+        handler.cancelled(requestID: requestID, on: connection)
+    }
+
+    package func invalidated(_ invalidation: WireInvalidation, by peer: PeerID) {
+        handler.invalidated(invalidation, by: peer)
+    }
+
+    package func opened(_ connection: PeerConnection) {
+        handler.opened(connection)
+    }
+
+    package func closed(_ connection: PeerConnection) {
+        handler.closed(connection)
+    }
 }

@@ -39,7 +39,9 @@ struct MeasuredCall {
         encode(&frames)
         kind = frames.lastKind
         #if Tracing
-        if trace.isEmpty { return }
+        if trace.isEmpty {
+            return
+        }
         frames.trace = []
         cache = frames.lastCache
         #endif
@@ -54,11 +56,14 @@ struct MeasuredCall {
         span.describe("\(kind)", cache: cache)
         switch result {
         case .success(let response):
-            if response.status.isFailure { span.fail("\(response.status)") }
+            if response.status.isFailure {
+                span.fail("\(response.status)")
+            }
             if kind == .get, [.ok, .absent, .load].contains(response.status) {
                 span.attributes["cache.hit"] = response.status == .ok && response.miss == nil
             }
-        case .failure(let error): span.fail("\(error)")
+        case .failure(let error):
+            span.fail("\(error)")
         }
         span.end()
         #endif
@@ -69,13 +74,17 @@ extension Cluster {
     /// Runs a loader in a new span if the read that triggered the load is traced. The loader's own spans become children of the new span.
     package func traceLoad<Result>(cache: String, _ load: () async throws -> Result) async rethrows -> Result {
         #if Tracing
-        guard let context = InstrumentationContext.current else { return try await load() }
+        guard let context = InstrumentationContext.current else {
+            return try await load()
+        }
         let span = startSpan("load", context: context, ofKind: .internal)
         span.describe(cluster: name)
         span.describe("load", cache: cache)
         defer { span.end() }
         return try await InstrumentationContext.withValue(span.context) {
-            do { return try await load() } catch {
+            do {
+                return try await load()
+            } catch {
                 span.fail("\(type(of: error))")  // The error's text may contain user data.
                 throw error
             }
@@ -89,7 +98,9 @@ extension Cluster {
 /// Runs `body` within the trace that a request carries. Tasks that `body` starts, such as loaders, inherit the trace.
 func continueTrace(_ trace: UnsafeRawBufferPointer, _ body: () -> Void) {
     #if Tracing
-    if let context = TraceCarrier.context(in: trace) { return InstrumentationContext.withValue(context, operation: body) }
+    if let context = TraceCarrier.context(in: trace) {
+        return InstrumentationContext.withValue(context, operation: body)
+    }
     #endif
     body()
 }
@@ -99,8 +110,13 @@ func continueTrace(_ trace: UnsafeRawBufferPointer, _ body: () -> Void) {
 /// Encodes the trace context that is propagated between processes, as a sequence of null-terminated names and values.
 private enum TraceCarrier {
     private struct Pairs: Injector, Extractor {
-        func inject(_ value: String, forKey key: String, into carrier: inout [String: String]) { carrier[key] = value }
-        func extract(key: String, from carrier: [String: String]) -> String? { carrier[key] }
+        func inject(_ value: String, forKey key: String, into carrier: inout [String: String]) {
+            carrier[key] = value
+        }
+
+        func extract(key: String, from carrier: [String: String]) -> String? {
+            carrier[key]
+        }
     }
 
     /// Returns the encoded context. The result is empty if there is nothing to propagate, or if it would exceed the size limit.
@@ -108,15 +124,21 @@ private enum TraceCarrier {
         var pairs: [String: String] = [:]
         InstrumentationSystem.instrument.inject(context, into: &pairs, using: Pairs())
         var bytes: [UInt8] = []
-        for (name, value) in pairs.sorted(by: { $0.key < $1.key }) { bytes += Array(name.utf8) + [0] + Array(value.utf8) + [0] }
+        for (name, value) in pairs.sorted(by: { $0.key < $1.key }) {
+            bytes += Array(name.utf8) + [0] + Array(value.utf8) + [0]
+        }
         return bytes.count <= WireLimits.traceBytesMax ? bytes : []
     }
 
     static func context(in bytes: UnsafeRawBufferPointer) -> InstrumentationContext? {
-        if bytes.isEmpty { return nil }
+        if bytes.isEmpty {
+            return nil
+        }
         let parts: [String] = bytes.split(separator: 0, omittingEmptySubsequences: false).map { String(decoding: $0, as: UTF8.self) }
         var pairs: [String: String] = [:]
-        for index in stride(from: 0, to: parts.count - 1, by: 2) { pairs[parts[index]] = parts[index + 1] }
+        for index in stride(from: 0, to: parts.count - 1, by: 2) {
+            pairs[parts[index]] = parts[index + 1]
+        }
         var context = InstrumentationContext.topLevel
         InstrumentationSystem.instrument.extract(pairs, into: &context, using: Pairs())
         return context
@@ -133,7 +155,9 @@ extension Span {
     fileprivate func describe(_ operation: String, cache: String) {
         operationName = cache.isEmpty ? operation : "\(operation) \(cache)"
         attributes["db.operation.name"] = operation
-        if !cache.isEmpty { attributes["db.collection.name"] = cache }
+        if !cache.isEmpty {
+            attributes["db.collection.name"] = cache
+        }
     }
 
     fileprivate func fail(_ type: String) {
@@ -146,7 +170,8 @@ extension ResponseStatus {
     /// Whether the status marks a span as failed. Ordinary results and redirects are not failures.
     fileprivate var isFailure: Bool {
         switch self {
-        case .ok, .absent, .load, .held, .removed, .superseded, .forgotten, .notOwner, .notHolder, .noLoader, .abstained, .overtaken: false
+        case .ok, .absent, .load, .held, .removed, .superseded, .forgotten, .notOwner, .notHolder, .noLoader, .abstained, .overtaken:
+            false
         case .loadFailed, .overloaded, .incompatible, .unsupported, .valueTooLarge, .clockSkew, .shuttingDown, .timedOut, .malformed,
             .tooLate:
             true
@@ -157,18 +182,29 @@ extension ResponseStatus {
 
 /// The categories by which requests to other peers are grouped in latency metrics.
 package enum CallKind: Int, CaseIterable, Sendable {
-    case read, write, copy, move, vote
+    case read
+    case write
+    case copy
+    case move
+    case vote
 
     init(_ kind: RequestKind) {
         self =
             switch kind {
-            case .get, .getMany, .inspect, .look, .keys, .status, .validate: .read
-            case .set, .setMany, .fill, .remove, .removeOlder, .change, .readClock, .clearCache, .removeTags, .introduce, .outdate: .write
-            case .lock, .unlock: .write
-            case .take, .publish: .write
-            case .apply, .everywhere: .copy
-            case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease, .noteReads, .renewNear: .move
-            case .seal, .read, .store: .vote
+            case .get, .getMany, .inspect, .look, .keys, .status, .validate:
+                .read
+            case .set, .setMany, .fill, .remove, .removeOlder, .change, .readClock, .clearCache, .removeTags, .introduce, .outdate:
+                .write
+            case .lock, .unlock:
+                .write
+            case .take, .publish:
+                .write
+            case .apply, .everywhere:
+                .copy
+            case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease, .noteReads, .renewNear:
+                .move
+            case .seal, .read, .store:
+                .vote
             }
     }
 }

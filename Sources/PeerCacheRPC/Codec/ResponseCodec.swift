@@ -1,50 +1,79 @@
 extension Response {
     init(_ result: Result<PeerResponse, PeerCallError>, to kind: RequestKind) {
         switch result {
-        case .success(let wire): self.init(wire, to: kind)
-        case .failure(let error): self = .unanswered(error)
+        case .success(let wire):
+            self.init(wire, to: kind)
+        case .failure(let error):
+            self = .unanswered(error)
         }
     }
 
     private init(_ wire: PeerResponse, to kind: RequestKind) {
         var found: FoundValue {
             FoundValue(
-                bytes: wire.value, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, isExpired: wire.isExpired,
-                tags: wire.tags)
+                bytes: wire.value,
+                stamp: wire.stamp,
+                ttlMilliseconds: wire.ttlMilliseconds,
+                source: .peer,
+                isExpired: wire.isExpired,
+                tags: wire.tags
+            )
         }
         var cause: RemovalCause? { RemovalCause.allCases.first { $0.name == wire.message } }
         self =
             switch (wire.status, kind) {
-            case (.ok, .get), (.ok, .read), (.ok, .fill): .value(found, nearNumber: wire.invalidationNumber, miss: wire.miss)
-            case (.ok, .getMany): .values(wire.value, nearNumber: wire.invalidationNumber)
-            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change): .written(wire.stamp, nearNumber: wire.invalidationNumber)
-            case (.ok, .setMany): .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
+            case (.ok, .get), (.ok, .read), (.ok, .fill):
+                .value(found, nearNumber: wire.invalidationNumber, miss: wire.miss)
+            case (.ok, .getMany):
+                .values(wire.value, nearNumber: wire.invalidationNumber)
+            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change):
+                .written(wire.stamp, nearNumber: wire.invalidationNumber)
+            case (.ok, .setMany):
+                .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
             case (.ok, .look):
                 .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
             case (.absent, .look):
                 .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
-            case (.ok, .inspect): .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
+            case (.ok, .inspect):
+                .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
             case (.absent, .inspect):
                 .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp, cause: cause))
-            case (.ok, .readClock): .clock(replicatedThrough: wire.replicatedThrough)
-            case (.ok, .outdate): .invalidated(known: wire.stamp, mayConflict: wire.invalidationNumber != 0)
-            case (.ok, .everywhere): .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
-            case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock): .body(wire.value)
-            case (.ok, .take), (.ok, .renewNear): .body(wire.value)
-            case (.absent, .read): .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
+            case (.ok, .readClock):
+                .clock(replicatedThrough: wire.replicatedThrough)
+            case (.ok, .outdate):
+                .invalidated(known: wire.stamp, mayConflict: wire.invalidationNumber != 0)
+            case (.ok, .everywhere):
+                .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
+            case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock):
+                .body(wire.value)
+            case (.ok, .take), (.ok, .renewNear):
+                .body(wire.value)
+            case (.absent, .read):
+                .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
             case (.held, .read), (.removed, .read):
                 .vote(
-                    .init(latestKnownStamp: wire.stamp, hasEntry: true, isTombstone: wire.status == .removed, version: wire.sourceVersion))
-            case (.notOwner, _): .notOwner(placement: wire.placement)
-            case (_, .apply), (_, .store): .applied(wire.status, wire.stamp)
-            case (.ok, _): .ok
-            case (.absent, _): .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
-            case (.noLoader, _): .noLoader(miss: wire.miss)
-            case (.load, _): .load(lease: wire.lease, replacing: wire.ttlMilliseconds == nil ? nil : found, miss: wire.miss)
-            case (.superseded, _): .superseded(wire.stamp)
-            case (.loadFailed, _): .loadFailed(wire.message)
-            case (.timedOut, _): .timedOut(wire.message)
-            default: .rejected(wire.status)
+                    .init(latestKnownStamp: wire.stamp, hasEntry: true, isTombstone: wire.status == .removed, version: wire.sourceVersion)
+                )
+            case (.notOwner, _):
+                .notOwner(placement: wire.placement)
+            case (_, .apply), (_, .store):
+                .applied(wire.status, wire.stamp)
+            case (.ok, _):
+                .ok
+            case (.absent, _):
+                .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
+            case (.noLoader, _):
+                .noLoader(miss: wire.miss)
+            case (.load, _):
+                .load(lease: wire.lease, replacing: wire.ttlMilliseconds == nil ? nil : found, miss: wire.miss)
+            case (.superseded, _):
+                .superseded(wire.stamp)
+            case (.loadFailed, _):
+                .loadFailed(wire.message)
+            case (.timedOut, _):
+                .timedOut(wire.message)
+            default:
+                .rejected(wire.status)
             }
     }
 }
@@ -55,13 +84,18 @@ package struct Reply: Sendable {
     package let id: UInt64
     package let connection: PeerConnection
 
-    package func reject(_ status: ResponseStatus) { send(.rejected(status)) }
+    package func reject(_ status: ResponseStatus) {
+        send(.rejected(status))
+    }
 
     /// Sends a response. A large value waits until the connection has buffer space for it, and is then sent in chunks.
     /// - Parameter hasRoom: Whether the caller has already reserved that space.
     package func send(_ response: Response, hasRoom: Bool = false) {
         guard id != 0, let status = response.status else { return }
-        var wire = WireResponse(id: id, status: status), value: ByteBuffer?, tags = ValueTags.empty, text = ""
+        var wire = WireResponse(id: id, status: status)
+        var value: ByteBuffer?
+        var tags = ValueTags.empty
+        var text = ""
         func put(_ found: FoundValue) {
             value = found.bytes
             tags = found.tags
@@ -70,36 +104,69 @@ package struct Reply: Sendable {
             wire.isExpired = found.isExpired
         }
         switch response {
-        case .ok, .rejected, .unanswered: break
-        case .body(let bytes): value = bytes
+        case .ok, .rejected, .unanswered:
+            break
+        case .body(let bytes):
+            value = bytes
         case .value(let found, let number, let miss):
             put(found)
-            (wire.near, wire.miss) = (number, miss)
-        case .values(let bytes, let number): (value, wire.near) = (bytes, number)
-        case .absent(let known, let miss, let ttl): (wire.stamp, wire.miss, wire.ttlMilliseconds) = (known, miss, ttl)
-        case .noLoader(let miss): wire.miss = miss
+            wire.near = number
+            wire.miss = miss
+        case .values(let bytes, let number):
+            value = bytes
+            wire.near = number
+        case .absent(let known, let miss, let ttl):
+            wire.stamp = known
+            wire.miss = miss
+            wire.ttlMilliseconds = ttl
+        case .noLoader(let miss):
+            wire.miss = miss
         case .load(let lease, let old, let miss):
-            if let old { put(old) }
+            if let old {
+                put(old)
+            }
             // The receiver uses the TTL field to tell whether an old value is included, so set it even if the value never expires.
-            (wire.lease, wire.miss, wire.ttlMilliseconds) = (lease, miss, old.map { $0.ttlMilliseconds ?? .max - 1 })
-        case .inspected(.stored(let stamp, let ttl)): (wire.stamp, wire.ttlMilliseconds) = (stamp, ttl)
+            wire.lease = lease
+            wire.miss = miss
+            wire.ttlMilliseconds = old.map { $0.ttlMilliseconds ?? .max - 1 }
+        case .inspected(.stored(let stamp, let ttl)):
+            wire.stamp = stamp
+            wire.ttlMilliseconds = ttl
         case .inspected(.missing(let miss, let age, let removal, let cause)):
             wire.miss = miss
             wire.ttlMilliseconds = age
             wire.stamp = removal
             text = cause?.name ?? ""
         case .versionedValue(let versioned):
-            (wire.stamp, wire.near) = (versioned.latestKnownStamp, versioned.updateLock)
-            if let found = versioned.found { put(found) }
-        case .written(let stamp, let number): (wire.stamp, wire.near) = (stamp, number)
-        case .superseded(let stamp), .applied(_, let stamp): wire.stamp = stamp
-        case .writtenMany(let skipped, let stamp): (value, wire.stamp) = (skipped, stamp)
-        case .clock(let clock): wire.replicatedThrough = clock
-        case .vote(let vote): (wire.stamp, wire.sourceVersion) = (vote.latestKnownStamp, vote.version)
-        case .invalidated(let known, let mayConflict): (wire.stamp, wire.near) = (known, mayConflict ? 1 : 0)
-        case .everywhere(let bytes, let stamp, let schema): (value, wire.stamp, wire.sourceVersion) = (bytes, stamp, schema)
-        case .notOwner(let placement): wire.placement = placement
-        case .loadFailed(let message), .timedOut(let message): text = message
+            wire.stamp = versioned.latestKnownStamp
+            wire.near = versioned.updateLock
+            if let found = versioned.found {
+                put(found)
+            }
+        case .written(let stamp, let number):
+            wire.stamp = stamp
+            wire.near = number
+        case .superseded(let stamp), .applied(_, let stamp):
+            wire.stamp = stamp
+        case .writtenMany(let skipped, let stamp):
+            value = skipped
+            wire.stamp = stamp
+        case .clock(let clock):
+            wire.replicatedThrough = clock
+        case .vote(let vote):
+            wire.stamp = vote.latestKnownStamp
+            wire.sourceVersion = vote.version
+        case .invalidated(let known, let mayConflict):
+            wire.stamp = known
+            wire.near = mayConflict ? 1 : 0
+        case .everywhere(let bytes, let stamp, let schema):
+            value = bytes
+            wire.stamp = stamp
+            wire.sourceVersion = schema
+        case .notOwner(let placement):
+            wire.placement = placement
+        case .loadFailed(let message), .timedOut(let message):
+            text = message
         }
         guard let value else {
             return text.withUTF8 { bytes in
@@ -107,7 +174,8 @@ package struct Reply: Sendable {
                 connection.respond(wire)
             }
         }
-        let byteCount = value.readableBytes, isLarge = byteCount > WireLimits.chunkBytes
+        let byteCount = value.readableBytes
+        let isLarge = byteCount > WireLimits.chunkBytes
         guard hasRoom || !isLarge else {
             return connection.reserve(for: byteCount, request: id, isRetainedByQueue: true) {
                 send(response, hasRoom: true)
@@ -116,7 +184,9 @@ package struct Reply: Sendable {
         }
         tags.bytes.withUnsafeBytes { tags in
             value.withUnsafeReadableBytes { bytes in
-                (wire.tags, wire.value, wire.chunkedBytes) = (tags, isLarge ? .empty : bytes, isLarge ? UInt64(byteCount) : 0)
+                wire.tags = tags
+                wire.value = isLarge ? .empty : bytes
+                wire.chunkedBytes = isLarge ? UInt64(byteCount) : 0
                 connection.respond(wire, large: isLarge ? value : nil)
             }
         }
@@ -124,11 +194,18 @@ package struct Reply: Sendable {
 
     /// Sends a `value` or `values` response directly from borrowed memory, so that a hit needs no copy. The bytes must fit in one frame.
     package func send(
-        borrowed value: UnsafeRawBufferPointer, tags: UnsafeRawBufferPointer = .empty, stamp: Stamp = .zero,
-        ttlMilliseconds: UInt64? = nil, nearNumber: UInt64
+        borrowed value: UnsafeRawBufferPointer,
+        tags: UnsafeRawBufferPointer = .empty,
+        stamp: Stamp = .zero,
+        ttlMilliseconds: UInt64? = nil,
+        nearNumber: UInt64
     ) {
         var wire = WireResponse(id: id, status: .ok)
-        (wire.value, wire.tags, wire.stamp, wire.ttlMilliseconds, wire.near) = (value, tags, stamp, ttlMilliseconds, nearNumber)
+        wire.value = value
+        wire.tags = tags
+        wire.stamp = stamp
+        wire.ttlMilliseconds = ttlMilliseconds
+        wire.near = nearNumber
         connection.respond(wire)
     }
 }

@@ -15,14 +15,18 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             let count = stride * Self.stripes
             let raw = UnsafeMutableRawPointer.allocate(byteCount: count * 8, alignment: 128)
             words = raw.bindMemory(to: Atomic<UInt64>.self, capacity: count)
-            for index in 0..<count { (words + index).initialize(to: Atomic(0)) }
+            for index in 0..<count {
+                (words + index).initialize(to: Atomic(0))
+            }
         }
 
         /// Adds to a counter, and returns the new value of the current thread's stripe.
         @discardableResult
         @inline(__always)
         @inlinable
-        package func add(_ name: Name, _ count: UInt64) -> UInt64 { add(at: name.rawValue, count) }
+        package func add(_ name: Name, _ count: UInt64) -> UInt64 {
+            add(at: name.rawValue, count)
+        }
 
         /// Like ``add(_:_:)``, but addresses the counter by its index, which must be less than the `counterCount` passed to the initializer.
         @discardableResult
@@ -36,7 +40,9 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
         /// Returns the counter's sum over all threads, in O(stripes).
         package func value(at index: Int) -> UInt64 {
             var sum: UInt64 = 0
-            for stripe in 0..<Self.stripes { sum &+= words[stripe * stride + index].load(ordering: .relaxed) }
+            for stripe in 0..<Self.stripes {
+                sum &+= words[stripe * stride + index].load(ordering: .relaxed)
+            }
             return sum
         }
 
@@ -45,13 +51,18 @@ package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>
             UnsafeMutableRawPointer(words).deallocate()
         }
     }
+
     @usableFromInline package let storage = Storage(counterCount: Name.allCases.count)
 
     package init() {}
 
     /// Adds to a counter in O(1), without taking a lock.
     @inlinable
-    package func add(_ name: Name, _ count: UInt64 = 1) { storage.add(name, count) }
+    package func add(_ name: Name, _ count: UInt64 = 1) {
+        storage.add(name, count)
+    }
 
-    package func value(_ name: Name) -> UInt64 { storage.value(at: name.rawValue) }
+    package func value(_ name: Name) -> UInt64 {
+        storage.value(at: name.rawValue)
+    }
 }

@@ -27,8 +27,10 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     package func reading(_ series: Series) -> HistogramReading {
         let start = series.rawValue * width
         return HistogramReading(
-            buckets: buckets, counts: (start..<start + width - 1).map { storage.value(at: $0) },
-            nanoseconds: storage.value(at: start + width - 1))
+            buckets: buckets,
+            counts: (start..<start + width - 1).map { storage.value(at: $0) },
+            nanoseconds: storage.value(at: start + width - 1)
+        )
     }
 }
 

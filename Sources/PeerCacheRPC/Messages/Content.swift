@@ -10,18 +10,30 @@ package enum Content: Sendable {
         switch view {
         case .value(let bytes, let ttl, let kind, let tags):
             self = .value(ByteBuffer(bytes: bytes), ttl: ttl, isFill: kind == .fill, tags: ValueTags(tags) ?? .empty)
-        case .tombstone(let version): self = .tombstone(version: version)
-        case .absence(let ttl): self = .absence(ttl: ttl)
+        case .tombstone(let version):
+            self = .tombstone(version: version)
+        case .absence(let ttl):
+            self = .absence(ttl: ttl)
         }
     }
 
     /// The value if it is large enough to be sent in chunks, and otherwise `nil`.
     package var large: ByteBuffer? {
-        if case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes { value } else { nil }
+        if case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes {
+            value
+        } else {
+            nil
+        }
     }
 
     /// Whether storing this content leaves the key without a value.
-    package var isRemoval: Bool { if case .value = self { false } else { true } }
+    package var isRemoval: Bool {
+        if case .value = self {
+            false
+        } else {
+            true
+        }
+    }
 }
 
 /// A `Content` that borrows its bytes, for example from a request's frame.
@@ -44,7 +56,9 @@ package enum UpdateAction: Sendable {
         package static let expiry = PreservedAttributes(rawValue: 1)
         package static let tags = PreservedAttributes(rawValue: 2)
 
-        package init(rawValue: UInt8) { self.rawValue = rawValue }
+        package init(rawValue: UInt8) {
+            self.rawValue = rawValue
+        }
     }
 }
 
@@ -65,8 +79,14 @@ package struct FoundValue: Sendable {
     package var tags = ValueTags.empty
 
     package init(
-        bytes: ByteBuffer, object: (any AnyObject & Sendable)? = nil, stamp: Stamp, ttlMilliseconds: UInt64?, source: ValueSource,
-        isCacheable: Bool = true, isExpired: Bool = false, tags: ValueTags = .empty
+        bytes: ByteBuffer,
+        object: (any AnyObject & Sendable)? = nil,
+        stamp: Stamp,
+        ttlMilliseconds: UInt64?,
+        source: ValueSource,
+        isCacheable: Bool = true,
+        isExpired: Bool = false,
+        tags: ValueTags = .empty
     ) {
         self.bytes = bytes
         self.object = object
@@ -87,7 +107,10 @@ package struct HashedKey: Sendable {
     @usableFromInline package let bytes: [UInt8]
     @usableFromInline package let hash: UInt64
 
-    package init(bytes: [UInt8], hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
+    package init(bytes: [UInt8], hash: UInt64) {
+        self.bytes = bytes
+        self.hash = hash
+    }
 
     package var slot: Slot { Slot(hash: hash) }
 
@@ -104,10 +127,15 @@ package struct KeyView {
     package let hash: UInt64
 
     @usableFromInline
-    package init(bytes: UnsafeRawBufferPointer, hash: UInt64) { (self.bytes, self.hash) = (bytes, hash) }
+    package init(bytes: UnsafeRawBufferPointer, hash: UInt64) {
+        self.bytes = bytes
+        self.hash = hash
+    }
 }
 
 extension Duration {
     /// Creates a duration from milliseconds, clamping values above `Int64.max`.
-    package init(milliseconds: UInt64) { self = .milliseconds(Int64(clamping: milliseconds)) }
+    package init(milliseconds: UInt64) {
+        self = .milliseconds(Int64(clamping: milliseconds))
+    }
 }

@@ -107,12 +107,26 @@ package enum Request: Sendable {
     case publish
 
     /// Specifies which side runs the loader if the key is missing.
-    package enum Loader: Sendable { case owner, callerIfOwnerCannot, caller }
+    package enum Loader: Sendable {
+        case owner
+        case callerIfOwnerCannot
+        case caller
+    }
 
     /// The outcome of a load that the caller ran. With `unstored`, the waiting readers get the result, but the owner does not cache it.
-    package enum LeaseOutcome: Sendable { case loaded, unstored, failed, tooLarge, abandoned }
+    package enum LeaseOutcome: Sendable {
+        case loaded
+        case unstored
+        case failed
+        case tooLarge
+        case abandoned
+    }
 
-    package enum WantedValue: Sendable { case none, ifSmall, always }
+    package enum WantedValue: Sendable {
+        case none
+        case ifSmall
+        case always
+    }
 }
 
 /// The parameters shared by removals that are sent to all members, such as `removeAll` and tag removals.
@@ -123,7 +137,10 @@ package struct RemovalScope: Sendable {
     /// notifies all the other regions itself.
     package let isFromRegion: Bool
 
-    package init(placement: UInt64 = 0, isFromRegion: Bool = false) { (self.placement, self.isFromRegion) = (placement, isFromRegion) }
+    package init(placement: UInt64 = 0, isFromRegion: Bool = false) {
+        self.placement = placement
+        self.isFromRegion = isFromRegion
+    }
 }
 
 /// A request together with its cache, key and payload, ready to be sent.
@@ -137,9 +154,18 @@ package struct Message: Sendable {
     package let body: [UInt8]
 
     package init(
-        _ request: Request, cache: [UInt8] = [], fingerprint: UInt32 = 0, key: [UInt8] = [], content: Content? = nil, body: [UInt8] = []
+        _ request: Request,
+        cache: [UInt8] = [],
+        fingerprint: UInt32 = 0,
+        key: [UInt8] = [],
+        content: Content? = nil,
+        body: [UInt8] = []
     ) {
-        (self.request, self.cache, self.fingerprint) = (request, cache, fingerprint)
-        (self.key, self.content, self.body) = (key, content, body)
+        self.request = request
+        self.cache = cache
+        self.fingerprint = fingerprint
+        self.key = key
+        self.content = content
+        self.body = body
     }
 }

@@ -44,20 +44,34 @@ package enum Response: Sendable {
     /// The status on the wire, or nil if no response has arrived.
     package var status: ResponseStatus? {
         switch self {
-        case .ok, .body, .value, .values, .written, .writtenMany, .clock, .invalidated, .everywhere: .ok
-        case .absent: .absent
-        case .noLoader: .noLoader
-        case .load: .load
-        case .inspected(.stored): .ok
-        case .inspected(.missing): .absent
-        case .versionedValue(let versioned): versioned.found == nil ? .absent : .ok
-        case .superseded: .superseded
-        case .vote(let vote): vote.hasEntry ? vote.isTombstone ? .removed : .held : .absent
-        case .notOwner: .notOwner
-        case .loadFailed: .loadFailed
-        case .timedOut: .timedOut
-        case .applied(let status, _), .rejected(let status): status
-        case .unanswered: nil
+        case .ok, .body, .value, .values, .written, .writtenMany, .clock, .invalidated, .everywhere:
+            .ok
+        case .absent:
+            .absent
+        case .noLoader:
+            .noLoader
+        case .load:
+            .load
+        case .inspected(.stored):
+            .ok
+        case .inspected(.missing):
+            .absent
+        case .versionedValue(let versioned):
+            versioned.found == nil ? .absent : .ok
+        case .superseded:
+            .superseded
+        case .vote(let vote):
+            vote.hasEntry ? vote.isTombstone ? .removed : .held : .absent
+        case .notOwner:
+            .notOwner
+        case .loadFailed:
+            .loadFailed
+        case .timedOut:
+            .timedOut
+        case .applied(let status, _), .rejected(let status):
+            status
+        case .unanswered:
+            nil
         }
     }
 }
@@ -81,7 +95,9 @@ package struct VersionedValue: Sendable {
     package var updateLock: UInt64 = 0
 
     package init(found: FoundValue?, latestKnownStamp: Stamp, updateLock: UInt64 = 0) {
-        (self.found, self.latestKnownStamp, self.updateLock) = (found, latestKnownStamp, updateLock)
+        self.found = found
+        self.latestKnownStamp = latestKnownStamp
+        self.updateLock = updateLock
     }
 
     /// The stamp that a caller passes as `expected` to overwrite a key while it holds the key's lock. If the caller has lost the lock, the

@@ -3,7 +3,10 @@ struct DatabaseKey: Sendable, Hashable {
     let bytes: [UInt8]
     let database: Int
 
-    init(_ bytes: [UInt8], in database: Int) { (self.bytes, self.database) = (bytes, database) }
+    init(_ bytes: [UInt8], in database: Int) {
+        self.bytes = bytes
+        self.database = database
+    }
 }
 
 /// A transaction, script or multi-key command. ``AtomicRunner`` runs its body on a private copy of the keys and then writes all of the
@@ -36,30 +39,44 @@ struct AtomicCommand: Sendable {
 extension AtomicCommand {
     init(_ plan: KeyPlan, database: Int) {
         self.init(
-            keys: plan.steps.map { DatabaseKey($0.key, in: database) }, isReadOnly: plan.isRead,
+            keys: plan.steps.map { DatabaseKey($0.key, in: database) },
+            isReadOnly: plan.isRead,
             needsValues: plan.steps.contains(where: \.operation.needsValue),
             plainDatabases: plan.steps.allSatisfy { $0.operation.isRead || $0.operation.isPlainWrite } ? [database] : [],
             onlyOverwrites: plan.steps.allSatisfy(\.operation.isPlainWrite),
-            body: { space throws(Interruption) in try space.run(plan, in: database) })
+            body: { space throws(Interruption) in try space.run(plan, in: database) }
+        )
     }
 
     /// Returns a command that copies or moves a value along with its expiry, for `COPY`, `RENAME` and `RENAMENX`.
     /// - Parameter reply: Builds the reply, given whether the source key exists and whether its value was transferred.
     static func transfer(
-        from source: DatabaseKey, to target: DatabaseKey, replaces: Bool, removesSource: Bool,
+        from source: DatabaseKey,
+        to target: DatabaseKey,
+        replaces: Bool,
+        removesSource: Bool,
         reply: @escaping @Sendable (_ exists: Bool, _ isTransferred: Bool) -> Reply
     ) -> AtomicCommand {
         AtomicCommand(
             keys: [source, target],
             body: { space throws(Interruption) in
-                if let error = space.lengthError(of: source.bytes) ?? space.lengthError(of: target.bytes) { return error }
+                if let error = space.lengthError(of: source.bytes) ?? space.lengthError(of: target.bytes) {
+                    return error
+                }
                 let state = try space.update(source) { $0 }
                 let isTargetTaken = try space.update(target) { $0.exists && !replaces }
-                guard state.exists, source != target, !isTargetTaken else { return reply(state.exists, false) }
-                if let error = try space.update(target, { $0.copy(from: state) }) { return .error(error.text) }
-                if removesSource { try space.update(source) { $0.remove() } }
+                guard state.exists, source != target, !isTargetTaken else {
+                    return reply(state.exists, false)
+                }
+                if let error = try space.update(target, { $0.copy(from: state) }) {
+                    return .error(error.text)
+                }
+                if removesSource {
+                    try space.update(source) { $0.remove() }
+                }
                 return reply(true, true)
-            })
+            }
+        )
     }
 }
 
@@ -70,11 +87,18 @@ struct KeySpace: Sendable {
     /// The state that each key had when ``beginSavepoint()`` was called. A key is only included if it has been accessed since then.
     private var savepoint: [DatabaseKey: KeyState]?
 
-    init(_ states: [DatabaseKey: KeyState], _ limits: ServerLimits) { (self.states, self.limits) = (states, limits) }
+    init(_ states: [DatabaseKey: KeyState], _ limits: ServerLimits) {
+        self.states = states
+        self.limits = limits
+    }
 
-    func change(of key: DatabaseKey) -> KeyChange { states[key]?.change ?? .keep }
+    func change(of key: DatabaseKey) -> KeyChange {
+        states[key]?.change ?? .keep
+    }
 
-    func lengthError(of key: [UInt8]) -> Reply? { key.count > limits.keyBytesMax ? .error(CommandError.keyTooLong(key, limits).text) : nil }
+    func lengthError(of key: [UInt8]) -> Reply? {
+        key.count > limits.keyBytesMax ? .error(CommandError.keyTooLong(key, limits).text) : nil
+    }
 
     mutating func update<Result>(_ key: DatabaseKey, _ body: (inout KeyState) -> Result) throws(AtomicCommand.Interruption) -> Result {
         // A key that is too long cannot exist, so it is not locked.
@@ -82,27 +106,43 @@ struct KeySpace: Sendable {
             var absent = KeyState(nil, limits)
             return body(&absent)
         }
-        guard let index = states.index(forKey: key) else { throw .missing(key) }
-        if savepoint?[key] == nil { savepoint?[key] = states.values[index] }
+        guard let index = states.index(forKey: key) else {
+            throw .missing(key)
+        }
+        if savepoint?[key] == nil {
+            savepoint?[key] = states.values[index]
+        }
         return body(&states.values[index])
     }
 
     mutating func run(_ plan: KeyPlan, in database: Int) throws(AtomicCommand.Interruption) -> Reply {
-        for step in plan.steps where !step.operation.isRead { if let error = lengthError(of: step.key) { return error } }
+        for step in plan.steps where !step.operation.isRead {
+            if let error = lengthError(of: step.key) {
+                return error
+            }
+        }
         var replies: [Reply] = []
-        for step in plan.steps { replies.append(try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) }) }
+        for step in plan.steps {
+            replies.append(try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) })
+        }
         let reply = plan.combine(replies)
         if case .ok = plan.combination, reply.isError {
             // If an `MSET` has an oversized value, store none of its values. Remove the keys' old values, like a failed `SET` does.
-            for step in plan.steps { try update(DatabaseKey(step.key, in: database)) { $0.remove() } }
+            for step in plan.steps {
+                try update(DatabaseKey(step.key, in: database)) { $0.remove() }
+            }
         }
         return reply
     }
 
-    mutating func beginSavepoint() { savepoint = [:] }
+    mutating func beginSavepoint() {
+        savepoint = [:]
+    }
 
     mutating func endSavepoint(rollingBack: Bool) {
-        if rollingBack, let savepoint { states.merge(savepoint) { $1 } }
+        if rollingBack, let savepoint {
+            states.merge(savepoint) { $1 }
+        }
         savepoint = nil
     }
 }

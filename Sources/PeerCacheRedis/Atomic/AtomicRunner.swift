@@ -35,14 +35,18 @@ struct AtomicRunner {
                 return .error("TRYAGAIN the script timed out locking keys that are not in KEYS. Nothing was written")
             }
             do {
-                guard let key = keys.first else { return try evaluate([:]).reply }
+                guard let key = keys.first else {
+                    return try evaluate([:]).reply
+                }
                 let needsNoLock = keys.count == 1 && command.watched == nil && !server.store(key.database).isStrict
                 return needsNoLock ? try await compareAndSet(key) : try await runLocked(keys, since: start)
             } catch Interruption.missing(let key) {
                 keys.insert(key)
             } catch Interruption.aborted(let reply) {
                 return reply
-            } catch { return .error(CommandError(error).text) }
+            } catch {
+                return .error(CommandError(error).text)
+            }
         }
         return .error("ERR a script can use at most \(Self.undeclaredKeysMax) keys that are not in KEYS")
     }
@@ -55,7 +59,8 @@ struct AtomicRunner {
     // MARK: Single-key commands
 
     private func compareAndSet(_ key: DatabaseKey) async throws -> Reply {
-        let database = server.databases[key.database], interruption = Lock(Interruption.aborted(.null))
+        let database = server.databases[key.database]
+        let interruption = Lock(Interruption.aborted(.null))
         let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript) {
             state in
             do throws(Interruption) {
@@ -67,7 +72,9 @@ struct AtomicRunner {
                 return []
             }
         }
-        guard let reply = replies.first else { throw interruption.withLock { $0 } }
+        guard let reply = replies.first else {
+            throw interruption.withLock { $0 }
+        }
         return reply
     }
 
@@ -75,40 +82,57 @@ struct AtomicRunner {
 
     private func runLocked(_ keys: Set<DatabaseKey>, since start: Int64) async throws -> Reply {
         let groups = Dictionary(grouping: keys, by: \.database)
-        for database in groups.keys where !command.plainDatabases.contains(database) { try server.store(database).refuseIfStrict() }
+        for database in groups.keys where !command.plainDatabases.contains(database) {
+            try server.store(database).refuseIfStrict()
+        }
         // To avoid deadlocks, every port must lock caches in the same order. Sort by name, because ports may number their databases
         // differently. Lock strict caches first, because locking a strict cache may wait for a placement change. If this command already
         // held locks in a primary-backup cache, those locks would block the placement change.
-        func rank(_ database: Int) -> (Int, String) { (server.store(database).isStrict ? 0 : 1, server.databases[database].name) }
+        func rank(_ database: Int) -> (Int, String) {
+            (server.store(database).isStrict ? 0 : 1, server.databases[database].name)
+        }
         let ordered = groups.sorted { rank($0.key) < rank($1.key) }
         let deadline = server.limits.lockDeadline(keyCount: keys.count, since: start)
         return try await LockedKeys.retrying { try await runLocked(keys, inOrder: ordered, until: deadline) }
     }
 
     private func runLocked(
-        _ keys: Set<DatabaseKey>, inOrder groups: [(key: Int, value: [DatabaseKey])], until deadline: Int64
+        _ keys: Set<DatabaseKey>,
+        inOrder groups: [(key: Int, value: [DatabaseKey])],
+        until deadline: Int64
     ) async throws -> Reply {
-        var locks: [Int: any KeyLocks] = [:], states: [DatabaseKey: KeyState] = [:]
+        var locks: [Int: any KeyLocks] = [:]
+        var states: [DatabaseKey: KeyState] = [:]
         func release() {
-            for lock in locks.values { lock.release(except: []) }
+            for lock in locks.values {
+                lock.release(except: [])
+            }
             locks = [:]
         }
         defer { release() }
         for (database, databaseKeys) in groups {
             // A strict cache cannot read a key's metadata without also reading its value.
-            let store = server.store(database), needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
+            let store = server.store(database)
+            let needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
             let lock = try await store.lock(
-                databaseKeys.map(\.bytes), command.isReadOnly ? .read : .write,
-                valueBytesMax: needsValues ? server.limits.replyBytesMax : nil, until: deadline)
+                databaseKeys.map(\.bytes),
+                command.isReadOnly ? .read : .write,
+                valueBytesMax: needsValues ? server.limits.replyBytesMax : nil,
+                until: deadline
+            )
             guard let lock else {
                 release()
-                if let runWithoutLocks = command.runWithoutLocks { return await runWithoutLocks() }
+                if let runWithoutLocks = command.runWithoutLocks {
+                    return await runWithoutLocks()
+                }
                 return try await runKeyByKey(Array(keys))
             }
             locks[database] = lock
             for key in databaseKeys {
                 let entry = lock[key.bytes]
-                if command.watched?.hasChanged(key, KeyVersion(entry)) == true { return .nullList }
+                if command.watched?.hasChanged(key, KeyVersion(entry)) == true {
+                    return .nullList
+                }
                 states[key] = KeyState(entry.stored, server.limits.capped(byOwner: entry.valueBytesMax))
             }
         }
@@ -117,11 +141,15 @@ struct AtomicRunner {
         guard !isPastDeadline, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
-        guard server.commits.enter() else { return .error("TRYAGAIN the server is stopping") }
+        guard server.commits.enter() else {
+            return .error("TRYAGAIN the server is stopping")
+        }
         defer { server.commits.leave() }
         let changed = keys.filter { space.change(of: $0) != .keep }
         // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay it.
-        for (database, lock) in locks { lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes))) }
+        for (database, lock) in locks {
+            lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes)))
+        }
         if let error = await write(changed, from: space, locks) {
             let cause = (error as? PeerCacheError)?.message ?? "\(error)"
             return .error("ERR the command may have written only some of its keys: \(cause)")
@@ -137,11 +165,14 @@ struct AtomicRunner {
     /// for a placement change. The placement change in turn waits until all other keys are written and unlocked. If the waiting writes
     /// started first, they could use up the concurrency limit and block the other writes.
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
-        let strict = keys.filter { server.store($0.database).isStrict }, lost = Lock<[DatabaseKey]>([])
+        let strict = keys.filter { server.store($0.database).isStrict }
+        let lost = Lock<[DatabaseKey]>([])
         let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
             let isOverwrite = space.states[key]?.isOverwritten == true
             let isWritten = try await locks[key.database]?.writeIfLocked(space.change(of: key), to: key.bytes, isOverwrite: isOverwrite)
-            if isWritten == false { lost.withLock { $0.append(key) } }
+            if isWritten == false {
+                lost.withLock { $0.append(key) }
+            }
         }
         let fallbackError = await forEach(lost.withLock { $0 }) { key in
             try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
@@ -154,13 +185,21 @@ struct AtomicRunner {
         await withTaskGroup(of: (any Error)?.self) { group in
             var firstError: (any Error)?
             for (index, key) in keys.enumerated() {
-                if index >= Self.concurrentWritesMax, let error = await group.next() { firstError = firstError ?? error }
+                if index >= Self.concurrentWritesMax, let error = await group.next() {
+                    firstError = firstError ?? error
+                }
                 group.addTask {
-                    do { try await write(key) } catch { return error }
+                    do {
+                        try await write(key)
+                    } catch {
+                        return error
+                    }
                     return nil
                 }
             }
-            for await error in group { firstError = firstError ?? error }
+            for await error in group {
+                firstError = firstError ?? error
+            }
             return firstError
         }
     }
@@ -175,18 +214,27 @@ struct AtomicRunner {
         let order: [DatabaseKey] = keys.filter { !watched.contains($0) } + keys.filter { watched.contains($0) }
         var states: [DatabaseKey: KeyState] = [:]
         func record(_ stored: StoredValue?, of key: DatabaseKey) throws(Interruption) {
-            if command.watched?.hasChanged(key, KeyVersion(stored)) == true { throw .aborted(.nullList) }
+            if command.watched?.hasChanged(key, KeyVersion(stored)) == true {
+                throw .aborted(.nullList)
+            }
             states[key] = KeyState(stored, server.limits)
         }
-        for key in keys { try record(try await server.store(key.database).change(key.bytes) { (.keep, $0) }, of: key) }
-        var outcome = try evaluate(states), pending = order, written: Set<DatabaseKey> = []
+        for key in keys {
+            try record(try await server.store(key.database).change(key.bytes) { (.keep, $0) }, of: key)
+        }
+        var outcome = try evaluate(states)
+        var pending = order
+        var written: Set<DatabaseKey> = []
         while let key = pending.popLast() {
-            if written.contains(key) || outcome.space.change(of: key) == .keep { continue }
+            if written.contains(key) || outcome.space.change(of: key) == .keep {
+                continue
+            }
             do {
                 try await server.store(key.database).changeOrRemove(key.bytes) { stored in
                     if stored?.stamp != states[key]?.stamp {
                         try record(stored, of: key)
-                        (outcome, pending) = (try evaluate(states), order)
+                        outcome = try evaluate(states)
+                        pending = order
                     }
                     return (outcome.space.change(of: key), ())
                 }
@@ -194,7 +242,9 @@ struct AtomicRunner {
                 // Some keys are already written. Do not reply with nil or `TRYAGAIN`, because the client would retry and write them twice.
                 return .error("ERR the command may have written only some of its keys: one of them was changed or became unavailable")
             }
-            if outcome.space.change(of: key) != .keep { written.insert(key) }
+            if outcome.space.change(of: key) != .keep {
+                written.insert(key)
+            }
         }
         return outcome.reply
     }

@@ -10,12 +10,16 @@ final class CommitGate: Sendable {
     /// Returns false if the port is stopping. Otherwise the caller must call ``leave()`` after its writes.
     func enter() -> Bool {
         state.withLock { state in
-            if !state.isClosed { state.count += 1 }
+            if !state.isClosed {
+                state.count += 1
+            }
             return !state.isClosed
         }
     }
 
-    func leave() { state.withLock { $0.count -= 1 } }
+    func leave() {
+        state.withLock { $0.count -= 1 }
+    }
 
     /// Rejects further commits and waits for the running commits to finish. The wait ends early on a timeout or on cancellation.
     func close() async {

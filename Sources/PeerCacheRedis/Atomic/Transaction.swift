@@ -18,19 +18,27 @@ struct Transaction: Sendable {
     /// Whether a command was rejected while it was being queued. If so, `EXEC` discards the transaction.
     var hasQueueError = false
 
-    init(checkpoint: Session.Checkpoint) { self.checkpoint = checkpoint }
+    init(checkpoint: Session.Checkpoint) {
+        self.checkpoint = checkpoint
+    }
 
     mutating func add(_ work: Work, bytes: Int) throws(CommandError) {
         self.bytes += bytes
-        guard parts.count < Self.partsMax, self.bytes <= Self.bytesMax else { throw CommandError("ERR the transaction is too long") }
+        guard parts.count < Self.partsMax, self.bytes <= Self.bytesMax else {
+            throw CommandError("ERR the transaction is too long")
+        }
         switch work {
-        case .keys, .atomic: usesKeys = true
-        case .task(.all, _): usesWholeDatabase = true
-        case .task, .reply, .transaction, .close: break
+        case .keys, .atomic:
+            usesKeys = true
+        case .task(.all, _):
+            usesWholeDatabase = true
+        case .task, .reply, .transaction, .close:
+            break
         }
         guard !(usesKeys && usesWholeDatabase) else {
             throw CommandError(
-                "ERR FLUSHDB, FLUSHALL, KEYS, SCAN, DBSIZE and RANDOMKEY cannot be atomic with key commands. Send them outside MULTI")
+                "ERR FLUSHDB, FLUSHALL, KEYS, SCAN, DBSIZE and RANDOMKEY cannot be atomic with key commands. Send them outside MULTI"
+            )
         }
         parts.append(work)
     }
@@ -50,13 +58,18 @@ struct Transaction: Sendable {
     func run(_ server: RedisServer) async -> Reply {
         let outcome = await runKeyCommands(server)
         guard case .list(let keyReplies) = outcome else { return outcome }
-        var remaining = keyReplies[...], replies = ReplyList()
+        var remaining = keyReplies[...]
+        var replies = ReplyList()
         for part in parts {
             switch part {
-            case .reply(let reply): replies.append(reply)
-            case .task(_, let body): replies.append(await body())
-            case .keys, .atomic: replies.append(remaining.popFirst() ?? .null)
-            case .transaction, .close: replies.append(.null)
+            case .reply(let reply):
+                replies.append(reply)
+            case .task(_, let body):
+                replies.append(await body())
+            case .keys, .atomic:
+                replies.append(remaining.popFirst() ?? .null)
+            case .transaction, .close:
+                replies.append(.null)
             }
         }
         return .list(replies.items)
@@ -64,7 +77,8 @@ struct Transaction: Sendable {
 
     /// Runs the commands that use keys. Returns a list of their replies, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
-        let steps = steps, isPlain = watched == nil && !parts.contains(where: \.isAtomic)
+        let steps = steps
+        let isPlain = watched == nil && !parts.contains(where: \.isAtomic)
         // If all steps use the same key, they can run as one atomic change, so no lock is needed. A strict cache allows this only if there
         // is a single step or if all steps are reads.
         if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
@@ -74,19 +88,28 @@ struct Transaction: Sendable {
         }
         let commands = parts.compactMap { part -> AtomicCommand? in
             switch part {
-            case .keys(let plan, let database): AtomicCommand(plan, database: database)
-            case .atomic(let command): command
-            case .reply, .task, .transaction, .close: nil
+            case .keys(let plan, let database):
+                AtomicCommand(plan, database: database)
+            case .atomic(let command):
+                command
+            case .reply, .task, .transaction, .close:
+                nil
             }
         }
         var combined = AtomicCommand(
-            keys: commands.flatMap(\.keys), isReadOnly: commands.allSatisfy(\.isReadOnly),
-            needsValues: commands.contains(where: \.needsValues), runsScript: commands.contains(where: \.runsScript), watched: watched,
-            body: { space throws(AtomicCommand.Interruption) in try Self.run(commands, &space) })
+            keys: commands.flatMap(\.keys),
+            isReadOnly: commands.allSatisfy(\.isReadOnly),
+            needsValues: commands.contains(where: \.needsValues),
+            runsScript: commands.contains(where: \.runsScript),
+            watched: watched,
+            body: { space throws(AtomicCommand.Interruption) in try Self.run(commands, &space) }
+        )
         let modifiedDatabases = commands.flatMap { Set($0.keys.map(\.database)).subtracting($0.plainDatabases) }
         combined.plainDatabases = Set(commands.flatMap(\.plainDatabases)).subtracting(modifiedDatabases)
         combined.onlyOverwrites = commands.allSatisfy(\.onlyOverwrites)
-        if isPlain { combined.runWithoutLocks = { await runPlans(server) } }
+        if isPlain {
+            combined.runWithoutLocks = { await runPlans(server) }
+        }
         await preload(steps, server)
         return await AtomicRunner.run(combined, on: server)
     }
@@ -116,9 +139,15 @@ struct Transaction: Sendable {
 
     /// Runs the queued key plans without locks. All steps on the same key are applied as one atomic change.
     private func runPlans(_ server: RedisServer) async -> Reply {
-        var steps: [Int: [KeyStep]] = [:], results: [Int: ArraySlice<Reply>] = [:], replies: [Reply] = []
-        for case .keys(let plan, let database) in parts { steps[database, default: []] += plan.steps }
-        for (database, steps) in steps { results[database] = await server.runner(database).run(steps)[...] }
+        var steps: [Int: [KeyStep]] = [:]
+        var results: [Int: ArraySlice<Reply>] = [:]
+        var replies: [Reply] = []
+        for case .keys(let plan, let database) in parts {
+            steps[database, default: []] += plan.steps
+        }
+        for (database, steps) in steps {
+            results[database] = await server.runner(database).run(steps)[...]
+        }
         for case .keys(let plan, let database) in parts {
             replies.append(plan.combine(plan.steps.map { _ in results[database]?.popFirst() ?? .null }))
         }
@@ -138,5 +167,11 @@ private struct ReplyList {
 }
 
 extension Work {
-    fileprivate var isAtomic: Bool { if case .atomic = self { true } else { false } }
+    fileprivate var isAtomic: Bool {
+        if case .atomic = self {
+            true
+        } else {
+            false
+        }
+    }
 }

@@ -8,15 +8,22 @@ enum KeyVersion: Sendable {
     /// to detect that the key was created and then deleted after `WATCH`.
     case absent(Stamp?)
 
-    init(_ stored: StoredValue?) { self = stored.map { .present($0.stamp) } ?? .absent(nil) }
+    init(_ stored: StoredValue?) {
+        self = stored.map { .present($0.stamp) } ?? .absent(nil)
+    }
 
-    init(_ entry: LockedEntry) { self = entry.stored.map { .present($0.stamp) } ?? .absent(entry.version) }
+    init(_ entry: LockedEntry) {
+        self = entry.stored.map { .present($0.stamp) } ?? .absent(entry.version)
+    }
 
     func matches(_ other: KeyVersion) -> Bool {
         switch (self, other) {
-        case (.present(let stamp), .present(let otherStamp)), (.absent(let stamp?), .absent(let otherStamp?)): stamp == otherStamp
-        case (.absent, .absent): true
-        case (.present, .absent), (.absent, .present): false
+        case (.present(let stamp), .present(let otherStamp)), (.absent(let stamp?), .absent(let otherStamp?)):
+            stamp == otherStamp
+        case (.absent, .absent):
+            true
+        case (.present, .absent), (.absent, .present):
+            false
         }
     }
 }
@@ -36,18 +43,31 @@ final class WatchedKeys: Sendable {
     func watch(_ keys: [[UInt8]], in database: Int, of server: RedisServer) async throws {
         func record(_ key: [UInt8], _ version: KeyVersion?) {
             let key = DatabaseKey(key, in: database)
-            versions.withLock { if $0[key] == nil { $0[key] = .some(version) } }
+            versions.withLock {
+                if $0[key] == nil {
+                    $0[key] = .some(version)
+                }
+            }
         }
-        defer { for key in keys { record(key, nil) } }
-        let store = server.store(database), deadline = server.limits.lockDeadline(keyCount: keys.count)
+        defer {
+            for key in keys {
+                record(key, nil)
+            }
+        }
+        let store = server.store(database)
+        let deadline = server.limits.lockDeadline(keyCount: keys.count)
         try store.refuseIfStrict()
         let entries = try await LockedKeys.retrying {
             try await store.lock(Array(Set(keys)), .unlocked, valueBytesMax: nil, until: deadline)
         }
         if let entries {
-            for key in keys { record(key, KeyVersion(entries[key])) }
+            for key in keys {
+                record(key, KeyVersion(entries[key]))
+            }
         } else {
-            for key in keys { record(key, KeyVersion(try await store.change(key) { (.keep, $0) })) }
+            for key in keys {
+                record(key, KeyVersion(try await store.change(key) { (.keep, $0) }))
+            }
         }
     }
 

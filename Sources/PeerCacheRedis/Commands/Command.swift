@@ -2,19 +2,31 @@
 /// check and the command reference in the manual are derived from these definitions.
 final class Command: Sendable {
     enum Group: String, Sendable, CaseIterable {
-        case connection, server, generic, string, hash, list, set, scripting, transactions
+        case connection
+        case server
+        case generic
+        case string
+        case hash
+        case list
+        case set
+        case scripting
+        case transactions
         case sortedSet = "sorted-set"
     }
 
     enum Flag: String, Sendable {
-        case write, readonly, fast
+        case write
+        case readonly
+        case fast
         case allowedBeforeAuth = "no_auth"
         case isForbiddenInMulti = "no_multi"
     }
 
     /// The positions of the keys among the arguments. The command name is at index 0, and a negative `last` counts from the end.
     struct Keys: Sendable {
-        var first = 0, last = 0, step = 0
+        var first = 0
+        var last = 0
+        var step = 0
 
         static let none = Keys()
         static let one = Keys(first: 1, last: 1, step: 1)
@@ -39,7 +51,11 @@ final class Command: Sendable {
         case server(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
         /// An asynchronous command that involves all keys. It never runs concurrently with the same client's other key commands.
         case database(@Sendable (Arguments, Session, RedisServer) async throws -> Reply)
-        case multi, exec, discard, quit, reset
+        case multi
+        case exec
+        case discard
+        case quit
+        case reset
     }
 
     /// The command name in uppercase.
@@ -57,15 +73,29 @@ final class Command: Sendable {
     let overwritesValue: Bool
 
     init(
-        _ name: String, _ arity: Int, _ group: Group, _ flags: [Flag], keys: Keys = .none, overwritesValue: Bool = false, _ summary: String,
+        _ name: String,
+        _ arity: Int,
+        _ group: Group,
+        _ flags: [Flag],
+        keys: Keys = .none,
+        overwritesValue: Bool = false,
+        _ summary: String,
         _ action: Action
     ) {
-        (self.name, self.arity, self.group, self.flags, self.keys) = (name, arity, group, flags, keys)
-        (self.summary, self.action, self.overwritesValue) = (summary, action, overwritesValue)
+        self.name = name
+        self.arity = arity
+        self.group = group
+        self.flags = flags
+        self.keys = keys
+        self.summary = summary
+        self.action = action
+        self.overwritesValue = overwritesValue
         nameBytes = Array(name.utf8)
     }
 
-    func acceptsArgumentCount(count: Int) -> Bool { arity < 0 ? count >= -arity : count == arity }
+    func acceptsArgumentCount(count: Int) -> Bool {
+        arity < 0 ? count >= -arity : count == arity
+    }
 }
 
 extension Command {
@@ -75,7 +105,8 @@ extension Command {
         guard arguments.has("HELP", at: 1), arguments.count == 2 else {
             throw CommandError(
                 "ERR unknown subcommand or wrong number of arguments for '\(String(arguments.text(1).unicodeScalars.prefix(128)))'. "
-                    + "Try \(name) HELP.")
+                    + "Try \(name) HELP."
+            )
         }
         return .list((["\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"] + forms + ["HELP"]).map { .status($0) })
     }
@@ -85,7 +116,8 @@ extension Command {
 struct CommandTable: Sendable {
     static let all = CommandTable(
         Command.connection + Command.server + Command.generic + Command.strings + Command.hashes + Command.lists + Command.sets
-            + Command.scripting + Command.transactions)
+            + Command.scripting + Command.transactions
+    )
 
     let commands: [Command]
     /// A hash table with linear probing. Each element is a position in `commands` plus one, so that 0 can mark an empty bucket.
@@ -95,14 +127,18 @@ struct CommandTable: Sendable {
         self.commands = commands
         for (index, command) in commands.enumerated() {
             var bucket = command.nameBytes.withUnsafeBytes(Self.bucketIndex)
-            while buckets[bucket] != 0 { bucket = (bucket + 1) & 255 }
+            while buckets[bucket] != 0 {
+                bucket = (bucket + 1) & 255
+            }
             buckets[bucket] = UInt8(index + 1)
         }
     }
 
     private static func bucketIndex(_ name: UnsafeRawBufferPointer) -> Int {
         var hash = UInt32(2_166_136_261)
-        for byte in name { hash = (hash ^ UInt32(Arguments.uppercased(byte))) &* 16_777_619 }
+        for byte in name {
+            hash = (hash ^ UInt32(Arguments.uppercased(byte))) &* 16_777_619
+        }
         return Int((hash >> 16) ^ hash) & 255
     }
 
@@ -110,12 +146,17 @@ struct CommandTable: Sendable {
         guard 1...32 ~= name.count else { return nil }
         var bucket = Self.bucketIndex(name)
         while buckets[bucket] != 0 {
-            let command = commands[Int(buckets[bucket]) - 1], known = command.nameBytes
-            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.uppercased(name[$0]) }) { return command }
+            let command = commands[Int(buckets[bucket]) - 1]
+            let known = command.nameBytes
+            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.uppercased(name[$0]) }) {
+                return command
+            }
             bucket = (bucket + 1) & 255
         }
         return nil
     }
 
-    func find(_ name: String) -> Command? { Array(name.utf8).withUnsafeBytes { find($0) } }
+    func find(_ name: String) -> Command? {
+        Array(name.utf8).withUnsafeBytes { find($0) }
+    }
 }

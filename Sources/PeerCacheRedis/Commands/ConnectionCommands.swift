@@ -4,24 +4,45 @@ internal import PeerCacheCore
 extension Command {
     static let connection: [Command] = [
         Command(
-            "HELLO", -1, .connection, [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
-            "Selects protocol version 2 or 3. Supports AUTH and SETNAME.", .session(hello)),
+            "HELLO",
+            -1,
+            .connection,
+            [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
+            "Selects protocol version 2 or 3. Supports AUTH and SETNAME.",
+            .session(hello)
+        ),
         Command(
-            "AUTH", -2, .connection, [.fast, .allowedBeforeAuth, .isForbiddenInMulti], "Authenticates the connection.", .session(auth)),
+            "AUTH",
+            -2,
+            .connection,
+            [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
+            "Authenticates the connection.",
+            .session(auth)
+        ),
         Command("SELECT", 2, .connection, [.fast], "Switches to another database. Each database is a separate cache.", .session(select)),
         Command("PING", -1, .connection, [.fast], "Returns PONG, or the given message.", .session(ping)),
         Command("ECHO", 2, .connection, [.fast], "Returns the given message.", .session(ping)),
         Command(
-            "CLIENT", -2, .connection, [], "Supports ID, SETNAME, GETNAME, SETINFO, INFO and LIST. NO-EVICT and NO-TOUCH have no effect.",
-            .session(client)),
+            "CLIENT",
+            -2,
+            .connection,
+            [],
+            "Supports ID, SETNAME, GETNAME, SETINFO, INFO and LIST. NO-EVICT and NO-TOUCH have no effect.",
+            .session(client)
+        ),
         Command("QUIT", -1, .connection, [.fast, .allowedBeforeAuth], "Closes the connection.", .quit),
         Command("RESET", 1, .connection, [.fast, .allowedBeforeAuth], "Resets the connection to database 0 and protocol 2.", .reset),
     ]
 
     private static func hello(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
-        var version = session.version, index = 2, name: String?, isAuthenticated = session.isAuthenticated
+        var version = session.version
+        var index = 2
+        var name: String?
+        var isAuthenticated = session.isAuthenticated
         if arguments.count > 1 {
-            guard let number = arguments.integer(1) else { throw CommandError("ERR Protocol version is not an integer or out of range") }
+            guard let number = arguments.integer(1) else {
+                throw CommandError("ERR Protocol version is not an integer or out of range")
+            }
             guard let chosen = RespVersion(rawValue: Int(clamping: number)) else {
                 throw CommandError("NOPROTO unsupported protocol version")
             }
@@ -44,8 +65,11 @@ extension Command {
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
             )
         }
-        (session.version, session.isAuthenticated) = (version, true)
-        if let name { session.name = name }
+        session.version = version
+        session.isAuthenticated = true
+        if let name {
+            session.name = name
+        }
         server.recordSession(session)
         return .map([
             .string("server"), .string("redis"), .string("version"), .string(RedisServer.version), .string("proto"),
@@ -69,7 +93,9 @@ extension Command {
 
     private static func select(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         guard let number = arguments.integer(1) else { throw .notInteger }
-        guard server.databases.indices ~= Int(clamping: number) else { throw CommandError("ERR DB index is out of range") }
+        guard server.databases.indices ~= Int(clamping: number) else {
+            throw CommandError("ERR DB index is out of range")
+        }
         session.database = Int(number)
         server.recordSession(session)
         return .ok
@@ -77,9 +103,12 @@ extension Command {
 
     private static func ping(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         switch arguments.count {
-        case 1: .status("PONG")
-        case 2: .bytes(arguments.buffer(1))
-        default: throw .wrongCount("ping")
+        case 1:
+            .status("PONG")
+        case 2:
+            .bytes(arguments.buffer(1))
+        default:
+            throw .wrongCount("ping")
         }
     }
 
@@ -87,9 +116,12 @@ extension Command {
 
     private static func client(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         switch (arguments.text(1).uppercased(), arguments.count) {
-        case ("ID", 2): return .integer(session.id)
-        case ("GETNAME", 2): return session.name.isEmpty ? .null : .string(session.name)
-        case ("SETNAME", 3): session.name = try clientName(arguments, at: 2)
+        case ("ID", 2):
+            return .integer(session.id)
+        case ("GETNAME", 2):
+            return session.name.isEmpty ? .null : .string(session.name)
+        case ("SETNAME", 3):
+            session.name = try clientName(arguments, at: 2)
         case ("SETINFO", 4):
             let value = try clientName(arguments, at: 3)
             if arguments.has("LIB-NAME", at: 2) {
@@ -99,24 +131,36 @@ extension Command {
             } else {
                 throw CommandError("ERR Unrecognized option '\(arguments.text(2))'")
             }
-        case ("INFO", 2): return .text(session.infoLine + "\n")
+        case ("INFO", 2):
+            return .text(session.infoLine + "\n")
         case ("LIST", 2...):
             server.recordSession(session)
             return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.infoLine + "\n" }.joined())
-        case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...): break
+        case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...):
+            break
         case ("TRACKING", _), ("CACHING", _), ("TRACKINGINFO", _), ("GETREDIR", _):
             throw CommandError("NOTSUPPORTED PeerCache does not support client tracking")
         default:
             return try help(
-                arguments, "GETNAME", "ID", "INFO", "LIST", "NO-EVICT ON|OFF", "NO-TOUCH ON|OFF", "SETINFO LIB-NAME|LIB-VER text",
-                "SETNAME name")
+                arguments,
+                "GETNAME",
+                "ID",
+                "INFO",
+                "LIST",
+                "NO-EVICT ON|OFF",
+                "NO-TOUCH ON|OFF",
+                "SETINFO LIB-NAME|LIB-VER text",
+                "SETNAME name"
+            )
         }
         server.recordSession(session)
         return .ok
     }
 
     private static func clientName(_ arguments: Arguments, at index: Int) throws(CommandError) -> String {
-        guard arguments.byteCount(index) <= 1024 else { throw CommandError("ERR the name is longer than 1024 bytes") }
+        guard arguments.byteCount(index) <= 1024 else {
+            throw CommandError("ERR the name is longer than 1024 bytes")
+        }
         guard arguments.withBytes(index, { $0.allSatisfy { 0x21...0x7E ~= $0 } }) else {
             throw CommandError("ERR Client names cannot contain spaces, newlines or special characters.")
         }

@@ -2,7 +2,10 @@ internal import PeerCacheTransport
 
 /// Converts the expiry arguments of commands to TTLs.
 enum Expiry {
-    enum Unit: Sendable { case seconds, milliseconds }
+    enum Unit: Sendable {
+        case seconds
+        case milliseconds
+    }
 
     private static let options: [(word: StaticString, unit: Unit, isAbsolute: Bool)] = [
         ("EX", .seconds, false), ("PX", .milliseconds, false), ("EXAT", .seconds, true), ("PXAT", .milliseconds, true),
@@ -20,7 +23,11 @@ enum Expiry {
 
     /// Parses the expiry argument of a command that accepts only positive values.
     static func ttl(
-        _ arguments: Arguments, at index: Int, _ unit: Unit, isAbsolute: Bool = false, _ command: String
+        _ arguments: Arguments,
+        at index: Int,
+        _ unit: Unit,
+        isAbsolute: Bool = false,
+        _ command: String
     ) throws(CommandError) -> Duration {
         guard let number = arguments.integer(index) else { throw .notInteger }
         guard number > 0, let duration = ttl(number, unit, isAbsolute: isAbsolute) else {

@@ -8,25 +8,54 @@ extension Command {
         Command("TOUCH", -2, .generic, [.readonly, .fast], keys: .all, "Same as EXISTS.", .keys(exists)),
         Command("TYPE", 2, .generic, [.readonly, .fast], keys: .one, "Returns string, hash, list, set, zset or none.", .keys(type)),
         Command(
-            "EXPIRE", -3, .generic, [.write, .fast], keys: .one, "Sets a key's TTL in seconds. Supports NX, XX, GT and LT.",
-            expire(.seconds)),
+            "EXPIRE",
+            -3,
+            .generic,
+            [.write, .fast],
+            keys: .one,
+            "Sets a key's TTL in seconds. Supports NX, XX, GT and LT.",
+            expire(.seconds)
+        ),
         Command(
-            "PEXPIRE", -3, .generic, [.write, .fast], keys: .one, "Sets a key's TTL in milliseconds. Supports NX, XX, GT and LT.",
-            expire(.milliseconds)),
+            "PEXPIRE",
+            -3,
+            .generic,
+            [.write, .fast],
+            keys: .one,
+            "Sets a key's TTL in milliseconds. Supports NX, XX, GT and LT.",
+            expire(.milliseconds)
+        ),
         Command(
-            "EXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Sets a key's expiry as a Unix time in seconds.",
-            expire(.seconds, isAbsolute: true)),
+            "EXPIREAT",
+            -3,
+            .generic,
+            [.write, .fast],
+            keys: .one,
+            "Sets a key's expiry as a Unix time in seconds.",
+            expire(.seconds, isAbsolute: true)
+        ),
         Command(
-            "PEXPIREAT", -3, .generic, [.write, .fast], keys: .one, "Sets a key's expiry as a Unix time in milliseconds.",
-            expire(.milliseconds, isAbsolute: true)),
+            "PEXPIREAT",
+            -3,
+            .generic,
+            [.write, .fast],
+            keys: .one,
+            "Sets a key's expiry as a Unix time in milliseconds.",
+            expire(.milliseconds, isAbsolute: true)
+        ),
         Command("PERSIST", 2, .generic, [.write, .fast], keys: .one, "Removes a key's expiry.", .keys(persist)),
         Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in seconds.", ttl),
         Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in milliseconds.", pttl),
         Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix seconds.", expiretime),
         Command("PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix milliseconds.", pexpiretime),
         Command(
-            "SCAN", -2, .generic, [.readonly], "Iterates over keys with a cursor. Supports MATCH, COUNT and TYPE.",
-            .database(KeyListing.scan)),
+            "SCAN",
+            -2,
+            .generic,
+            [.readonly],
+            "Iterates over keys with a cursor. Supports MATCH, COUNT and TYPE.",
+            .database(KeyListing.scan)
+        ),
         Command("KEYS", 2, .generic, [.readonly], "Returns all keys that match a pattern.", .database(KeyListing.keys)),
         Command("RANDOMKEY", 1, .generic, [.readonly], "Returns a random key.", .database(KeyListing.randomkey)),
         Command("RENAME", 3, .generic, [.write], keys: .two, "Renames a key.", .work(rename)),
@@ -39,29 +68,38 @@ extension Command {
     // MARK: Renaming and copying
 
     private static func rename(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        let source = DatabaseKey(arguments.array(1), in: session.database), target = DatabaseKey(arguments.array(2), in: session.database)
+        let source = DatabaseKey(arguments.array(1), in: session.database)
+        let target = DatabaseKey(arguments.array(2), in: session.database)
         let replaces = !arguments.has("RENAMENX", at: 0)
         return .atomic(
             .transfer(from: source, to: target, replaces: replaces, removesSource: true) { exists, isMoved in
                 !exists ? .error("ERR no such key") : replaces ? .ok : .bool(isMoved)
-            })
+            }
+        )
     }
 
     private static func copy(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        var target = session.database, replaces = false, rest = 3..<arguments.count
+        var target = session.database
+        var replaces = false
+        var rest = 3..<arguments.count
         while let index = rest.popFirst() {
             if arguments.has("REPLACE", at: index) {
                 replaces = true
             } else if arguments.has("DB", at: index), let valueIndex = rest.popFirst() {
                 guard let number = arguments.integer(valueIndex) else { throw .notInteger }
-                guard server.databases.indices ~= Int(clamping: number) else { throw CommandError("ERR DB index is out of range") }
+                guard server.databases.indices ~= Int(clamping: number) else {
+                    throw CommandError("ERR DB index is out of range")
+                }
                 target = Int(number)
             } else {
                 throw .syntax
             }
         }
-        let from = DatabaseKey(arguments.array(1), in: session.database), to = DatabaseKey(arguments.array(2), in: target)
-        guard from != to else { throw CommandError("ERR source and destination objects are the same") }
+        let from = DatabaseKey(arguments.array(1), in: session.database)
+        let to = DatabaseKey(arguments.array(2), in: target)
+        guard from != to else {
+            throw CommandError("ERR source and destination objects are the same")
+        }
         return .atomic(.transfer(from: from, to: to, replaces: replaces, removesSource: false) { _, isCopied in .bool(isCopied) })
     }
 
@@ -79,12 +117,17 @@ extension Command {
                 if let kind = CollectionType(of: value) {
                     return .string(kind == .list ? "quicklist" : kind == .zset ? "skiplist" : "hashtable")
                 }
-                if value.withUnsafeReadableBytes({ Arguments.integer($0) }) != nil { return .string("int") }
+                if value.withUnsafeReadableBytes({ Arguments.integer($0) }) != nil {
+                    return .string("int")
+                }
                 return .string(value.readableBytes <= 44 ? "embstr" : "raw")
             }
-        case ("REFCOUNT", 3): return inspectValue(arguments, session) { _ in .integer(1) }
-        case ("FREQ", 3), ("IDLETIME", 3): throw CommandError("NOTSUPPORTED PeerCache does not report key access times or frequencies")
-        default: return .reply(try help(arguments, "ENCODING key", "REFCOUNT key"))
+        case ("REFCOUNT", 3):
+            return inspectValue(arguments, session) { _ in .integer(1) }
+        case ("FREQ", 3), ("IDLETIME", 3):
+            throw CommandError("NOTSUPPORTED PeerCache does not report key access times or frequencies")
+        default:
+            return .reply(try help(arguments, "ENCODING key", "REFCOUNT key"))
         }
     }
 
@@ -95,7 +138,8 @@ extension Command {
             return inspectValue(arguments, session) { .integer(Int64(keyBytes + $0.readableBytes + 64)) }
         case ("DOCTOR", _), ("MALLOC-STATS", _), ("PURGE", _), ("STATS", _):
             throw CommandError("NOTSUPPORTED PeerCache does not provide these statistics. Use INFO memory")
-        default: return .reply(try help(arguments, "USAGE key"))
+        default:
+            return .reply(try help(arguments, "USAGE key"))
         }
     }
 
@@ -103,7 +147,9 @@ extension Command {
         KeyPlan((1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: operation) }, .sum)
     }
 
-    private static func del(_ arguments: Arguments) throws(CommandError) -> KeyPlan { multiKeyPlan(arguments, .remove) }
+    private static func del(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
+        multiKeyPlan(arguments, .remove)
+    }
 
     private static func exists(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         multiKeyPlan(arguments, .read { state throws(CommandError) -> Reply in .bool(state.exists) })
@@ -138,7 +184,9 @@ extension Command {
             throw CommandError("ERR GT and LT options at the same time are not compatible")
         }
         return KeyPlan.change(arguments.array(1)) { [conditions] state throws(CommandError) in
-            guard state.exists, conditions.allSatisfy({ $0.allows(ttl, insteadOf: state.explicitTTL) }) else { return .integer(0) }
+            guard state.exists, conditions.allSatisfy({ $0.allows(ttl, insteadOf: state.explicitTTL) }) else {
+                return .integer(0)
+            }
             state.expire(after: ttl)
             return .integer(1)
         }
@@ -155,7 +203,9 @@ extension Command {
     /// Returns the action for a command that reports a key's expiry. `number` computes the reply from the remaining TTL in milliseconds.
     private static func ttlAction(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
         let operation = KeyOperation.readTTL { state in
-            guard state.exists else { return .integer(-2) }
+            guard state.exists else {
+                return .integer(-2)
+            }
             return .integer(state.ttl.map { number($0.milliseconds) } ?? -1)
         }
         return .keys { KeyPlan($0.array(1), operation) }
@@ -178,10 +228,14 @@ extension Expiry {
         /// Returns whether `new` may replace `old`. A key without an expiry is treated as having an infinite TTL.
         func allows(_ new: Duration, insteadOf old: Duration?) -> Bool {
             switch self {
-            case .ifNone: old == nil
-            case .ifSome: old != nil
-            case .ifLater: old.map { new > $0 } ?? false
-            case .ifSooner: old.map { new < $0 } ?? true
+            case .ifNone:
+                old == nil
+            case .ifSome:
+                old != nil
+            case .ifLater:
+                old.map { new > $0 } ?? false
+            case .ifSooner:
+                old.map { new < $0 } ?? true
             }
         }
     }

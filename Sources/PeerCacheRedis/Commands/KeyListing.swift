@@ -17,9 +17,12 @@ enum KeyListing {
 
     static func scan(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         let options = try ScanOptions(arguments, cursorAt: 1, scansKeys: true)
-        let store = server.store(session.database), page = try await store.keys(from: options.cursor)
+        let store = server.store(session.database)
+        let page = try await store.keys(from: options.cursor)
         var found = options.glob.map { glob in page.keys.filter { glob.matches($0) } } ?? page.keys
-        if let type = options.type { found = try await filterByType(found, of: type, in: store) }
+        if let type = options.type {
+            found = try await filterByType(found, of: type, in: store)
+        }
         return .list([.string("\(page.next ?? 0)"), .list(found.map { .bytes(ByteBuffer(bytes: $0)) })])
     }
 
@@ -39,8 +42,12 @@ enum KeyListing {
         let glob = try pattern(arguments, at: 1)
         var found: Set<[UInt8]> = []
         try await forEachPage(session, server) { keys in
-            for key in keys where glob.matches(key) { found.insert(key) }
-            guard found.count <= keysMax else { throw CommandError("ERR more than \(keysMax) keys match. Use SCAN") }
+            for key in keys where glob.matches(key) {
+                found.insert(key)
+            }
+            guard found.count <= keysMax else {
+                throw CommandError("ERR more than \(keysMax) keys match. Use SCAN")
+            }
         }
         return .list(found.map { .bytes(ByteBuffer(bytes: $0)) })
     }
@@ -59,7 +66,9 @@ enum KeyListing {
             while let from = cursor {
                 try Task.checkCancellation()
                 let page = try await store.keys(from: from)
-                if let key = page.keys.randomElement() { return .bytes(ByteBuffer(bytes: key)) }
+                if let key = page.keys.randomElement() {
+                    return .bytes(ByteBuffer(bytes: key))
+                }
                 cursor = page.next
             }
         }

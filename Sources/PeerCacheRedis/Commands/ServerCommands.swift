@@ -23,7 +23,9 @@ extension Command {
 
     private static func flushall(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
         try checkFlush(arguments)
-        for database in server.databases { try await database.store.removeAll() }
+        for database in server.databases {
+            try await database.store.removeAll()
+        }
         return .ok
     }
 
@@ -34,15 +36,20 @@ extension Command {
     }
 
     private static func config(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
-        if arguments.has("HELP", at: 1) { return try Command.help(arguments, "GET pattern [pattern …]") }
+        if arguments.has("HELP", at: 1) {
+            return try Command.help(arguments, "GET pattern [pattern …]")
+        }
         guard arguments.has("GET", at: 1) else {
             throw CommandError("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it")
         }
-        guard arguments.count > 2 else { throw CommandError.wrongCount("config|get") }
+        guard arguments.count > 2 else {
+            throw CommandError.wrongCount("config|get")
+        }
         let patterns = (2..<min(arguments.count, 66)).map { Glob(Array(arguments.text($0).lowercased().utf8.prefix(256))) }
         return .map(
             ServerInfo(server).settings.filter { setting in patterns.contains { $0.matches(Array(setting.name.utf8)) } }
-                .flatMap { [.string($0.name), .string($0.value)] })
+                .flatMap { [.string($0.name), .string($0.value)] }
+        )
     }
 
     private static func time(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
@@ -54,12 +61,17 @@ extension Command {
 
     private static func command(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         let all = CommandTable.all.commands
-        guard arguments.count > 1 else { return .list(all.map(\.infoReply)) }
+        guard arguments.count > 1 else {
+            return .list(all.map(\.infoReply))
+        }
         let names = (2..<arguments.count).map { arguments.text($0) }
         switch arguments.text(1).uppercased() {
-        case "COUNT": return .integer(Int64(all.count))
-        case "LIST": return .list(all.map { .string($0.name.lowercased()) })
-        case "INFO": return .list(names.isEmpty ? all.map(\.infoReply) : names.map { CommandTable.all.find($0)?.infoReply ?? .nullList })
+        case "COUNT":
+            return .integer(Int64(all.count))
+        case "LIST":
+            return .list(all.map { .string($0.name.lowercased()) })
+        case "INFO":
+            return .list(names.isEmpty ? all.map(\.infoReply) : names.map { CommandTable.all.find($0)?.infoReply ?? .nullList })
         case "DOCS":
             let requested = names.isEmpty ? all : names.compactMap { CommandTable.all.find($0) }
             return .map(
@@ -68,16 +80,22 @@ extension Command {
                         .string(command.name.lowercased()),
                         .map([.string("summary"), .string(command.summary), .string("group"), .string(command.group.rawValue)]),
                     ]
-                })
+                }
+            )
         case "GETKEYS" where arguments.count > 2:
-            guard let command = CommandTable.all.find(arguments.text(2)) else { throw CommandError("ERR Invalid command specified") }
+            guard let command = CommandTable.all.find(arguments.text(2)) else {
+                throw CommandError("ERR Invalid command specified")
+            }
             guard command.acceptsArgumentCount(count: arguments.count - 2) else {
                 throw CommandError("ERR Invalid number of arguments specified for command")
             }
             let keys = command.keys.indices(count: arguments.count - 2).map { Reply.bytes(arguments.buffer($0 + 2)) }
-            if keys.isEmpty { throw CommandError("ERR The command has no key arguments") }
+            if keys.isEmpty {
+                throw CommandError("ERR The command has no key arguments")
+            }
             return .list(keys)
-        default: return try help(arguments, "COUNT", "DOCS [name …]", "GETKEYS command", "INFO [name …]", "LIST")
+        default:
+            return try help(arguments, "COUNT", "DOCS [name …]", "GETKEYS command", "INFO [name …]", "LIST")
         }
     }
 

@@ -20,8 +20,12 @@ struct ServerInfo {
     private var sections: KeyValuePairs<String, [(String, String)]> {
         let uptime = max(0, ClusterClock.monotonicNanoseconds - server.started) / 1_000_000_000
         let caches: [PeerSnapshot.Cache] = server.databases.compactMap { snapshot?.caches[$0.name] }
-        func sum(_ counter: (PeerSnapshot.Cache) -> UInt64) -> String { "\(caches.reduce(0) { $0 &+ counter($1) })" }
-        func count(_ counter: KeyPath<PeerSnapshot, UInt64>) -> String { "\(snapshot?[keyPath: counter] ?? 0)" }
+        func sum(_ counter: (PeerSnapshot.Cache) -> UInt64) -> String {
+            "\(caches.reduce(0) { $0 &+ counter($1) })"
+        }
+        func count(_ counter: KeyPath<PeerSnapshot, UInt64>) -> String {
+            "\(snapshot?[keyPath: counter] ?? 0)"
+        }
         return [
             "Server": [
                 ("redis_version", RedisServer.version), ("server_name", "peercache"), ("redis_mode", "standalone"),

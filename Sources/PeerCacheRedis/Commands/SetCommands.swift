@@ -13,24 +13,42 @@ extension Command {
         Command("SCARD", 2, .set, [.readonly, .fast], keys: .one, "Returns the number of members in a set.", hlen),
         Command("SSCAN", -3, .set, [.readonly], keys: .one, "Returns all members in one reply. Supports MATCH and COUNT.", .keys(hscan)),
         Command(
-            "ZADD", -4, .sortedSet, [.write, .fast], keys: .one, "Adds members with scores. Supports NX, XX, GT, LT, CH and INCR.",
-            .keys(zadd)),
+            "ZADD",
+            -4,
+            .sortedSet,
+            [.write, .fast],
+            keys: .one,
+            "Adds members with scores. Supports NX, XX, GT, LT, CH and INCR.",
+            .keys(zadd)
+        ),
         Command("ZINCRBY", 4, .sortedSet, [.write, .fast], keys: .one, "Increments a member's score.", .keys(zadd)),
         Command("ZREM", -3, .sortedSet, [.write, .fast], keys: .one, "Removes members from a sorted set.", .keys(hdel)),
         Command("ZSCORE", 3, .sortedSet, [.readonly, .fast], keys: .one, "Returns a member's score.", .keys(zscore)),
         Command("ZCARD", 2, .sortedSet, [.readonly, .fast], keys: .one, "Returns the number of members in a sorted set.", hlen),
         Command("ZCOUNT", 4, .sortedSet, [.readonly, .fast], keys: .one, "Counts the members in a score range.", .keys(zcount)),
         Command(
-            "ZRANGE", -4, .sortedSet, [.readonly], keys: .one, "Returns members by rank. Supports BYSCORE, REV, LIMIT and WITHSCORES.",
-            .keys(zrange)),
+            "ZRANGE",
+            -4,
+            .sortedSet,
+            [.readonly],
+            keys: .one,
+            "Returns members by rank. Supports BYSCORE, REV, LIMIT and WITHSCORES.",
+            .keys(zrange)
+        ),
         Command("ZREVRANGE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with REV.", .keys(zrange)),
         Command("ZRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with BYSCORE.", .keys(zrange)),
         Command("ZREVRANGEBYSCORE", -4, .sortedSet, [.readonly], keys: .one, "Same as ZRANGE with BYSCORE and REV.", .keys(zrange)),
         Command("ZREMRANGEBYSCORE", 4, .sortedSet, [.write], keys: .one, "Removes the members in a score range.", .keys(zremrange)),
         Command("ZREMRANGEBYRANK", 4, .sortedSet, [.write], keys: .one, "Removes the members in a rank range.", .keys(zremrange)),
         Command(
-            "ZSCAN", -3, .sortedSet, [.readonly], keys: .one, "Returns all members and scores in one reply. Supports MATCH and COUNT.",
-            .keys(hscan)),
+            "ZSCAN",
+            -3,
+            .sortedSet,
+            [.readonly],
+            keys: .one,
+            "Returns all members and scores in one reply. Supports MATCH and COUNT.",
+            .keys(hscan)
+        ),
     ]
 
     // MARK: Sets
@@ -42,8 +60,11 @@ extension Command {
     private static let smembers = read { .set($0.fields.map { .bytes($0.name) }) }
 
     private static func spop(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let count = arguments.count == 2 ? 1 : arguments.integer(2) ?? -1, returnsSingle = arguments.count == 2
-        guard count >= 0, arguments.count <= 3 else { throw CommandError("ERR value is out of range, must be positive") }
+        let count = arguments.count == 2 ? 1 : arguments.integer(2) ?? -1
+        let returnsSingle = arguments.count == 2
+        guard count >= 0, arguments.count <= 3 else {
+            throw CommandError("ERR value is out of range, must be positive")
+        }
         return change(arguments) { hash throws(CommandError) in
             let popped = hash.fields.shuffled().prefix(Int(count)).map(\.name)
             _ = hash.remove(Set(popped))
@@ -54,13 +75,16 @@ extension Command {
     // MARK: Sorted sets
 
     private static func zadd(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        var options: Set<String> = arguments.has("ZINCRBY", at: 0) ? ["INCR"] : [], index = 2
+        var options: Set<String> = arguments.has("ZINCRBY", at: 0) ? ["INCR"] : []
+        var index = 2
         while index < arguments.count, ["NX", "XX", "GT", "LT", "CH", "INCR"].contains(arguments.text(index).uppercased()) {
             options.insert(arguments.text(index).uppercased())
             index += 1
         }
         guard index < arguments.count, (arguments.count - index) % 2 == 0 else { throw .syntax }
-        guard !options.isSuperset(of: ["NX", "XX"]) else { throw CommandError("ERR XX and NX options at the same time are not compatible") }
+        guard !options.isSuperset(of: ["NX", "XX"]) else {
+            throw CommandError("ERR XX and NX options at the same time are not compatible")
+        }
         guard options.intersection(["NX", "GT", "LT"]).count < 2 else {
             throw CommandError("ERR GT, LT, and/or NX options at the same time are not compatible")
         }
@@ -73,11 +97,18 @@ extension Command {
             members.append((arguments.buffer(index + 1), score))
         }
         return change(arguments) { [members, options] set throws(CommandError) in
-            var added: Int64 = 0, changed: Int64 = 0, last = Reply.null
-            if members.count > 8 { set.buildIndex() }
+            var added: Int64 = 0
+            var changed: Int64 = 0
+            var last = Reply.null
+            if members.count > 8 {
+                set.buildIndex()
+            }
             for (member, number) in members {
-                let old = set[member].map(Score.of), score = options.contains("INCR") ? (old ?? 0) + number : number
-                if score.isNaN { throw CommandError("ERR resulting score is not a number (NaN)") }
+                let old = set[member].map(Score.of)
+                let score = options.contains("INCR") ? (old ?? 0) + number : number
+                if score.isNaN {
+                    throw CommandError("ERR resulting score is not a number (NaN)")
+                }
                 if let old {
                     if options.contains("NX") || options.contains("GT") && score <= old || options.contains("LT") && score >= old {
                         continue
@@ -86,9 +117,13 @@ extension Command {
                     continue
                 }
                 last = .decimal(Score.text(score))
-                if score == old { continue }
+                if score == old {
+                    continue
+                }
                 changed += 1
-                if set.set(member, ByteBuffer(string: Score.text(score))) { added += 1 }
+                if set.set(member, ByteBuffer(string: Score.text(score))) {
+                    added += 1
+                }
             }
             return options.contains("INCR") ? last : .integer(options.contains("CH") ? changed : added)
         }
@@ -121,11 +156,17 @@ extension Command {
 
 /// Parses and formats the scores of a sorted set, which are stored as text.
 enum Score {
-    static func read(_ text: String) -> Double? { Double(text).flatMap { $0.isNaN ? nil : $0 } }
+    static func read(_ text: String) -> Double? {
+        Double(text).flatMap { $0.isNaN ? nil : $0 }
+    }
 
-    static func of(_ value: ByteBuffer) -> Double { Double(String(buffer: value)) ?? 0 }
+    static func of(_ value: ByteBuffer) -> Double {
+        Double(String(buffer: value)) ?? 0
+    }
 
-    static func text(_ score: Double) -> String { abs(score) < 1e17 ? Int64(exactly: score).map { "\($0)" } ?? "\(score)" : "\(score)" }
+    static func text(_ score: Double) -> String {
+        abs(score) < 1e17 ? Int64(exactly: score).map { "\($0)" } ?? "\(score)" : "\(score)"
+    }
 }
 
 /// The members of a sorted set that a range command such as `ZRANGE` selects.
@@ -141,13 +182,15 @@ private struct SortedRange: Sendable {
     init(_ arguments: Arguments) throws(CommandError) {
         let name = arguments.text(0).uppercased()
         isReversed = name.hasPrefix("ZREVRANGE")
-        var isByScore = name.hasSuffix("BYSCORE") || name == "ZCOUNT", index = 4
+        var isByScore = name.hasSuffix("BYSCORE") || name == "ZCOUNT"
+        var index = 4
         while index < arguments.count {
             if arguments.has("WITHSCORES", at: index) {
                 hasScores = true
             } else if arguments.has("LIMIT", at: index), index + 2 < arguments.count {
                 guard let offset = arguments.integer(index + 1), let count = arguments.integer(index + 2) else { throw .notInteger }
-                (self.offset, self.count) = (offset < 0 ? .max : Int(offset), count < 0 ? .max : Int(count))
+                self.offset = offset < 0 ? .max : Int(offset)
+                self.count = count < 0 ? .max : Int(count)
                 index += 2
             } else if name == "ZRANGE", arguments.has("BYSCORE", at: index) {
                 isByScore = true
@@ -166,13 +209,15 @@ private struct SortedRange: Sendable {
             return
         }
         func bound(_ index: Int) throws(CommandError) -> (Double, Bool) {
-            let text = arguments.text(index), isExclusive = text.hasPrefix("(")
+            let text = arguments.text(index)
+            let isExclusive = text.hasPrefix("(")
             guard let score = Score.read(isExclusive ? String(text.dropFirst()) : text) else {
                 throw CommandError("ERR min or max is not a float")
             }
             return (score, isExclusive)
         }
-        let low = try bound(isReversed ? 3 : 2), high = try bound(isReversed ? 2 : 3)
+        let low = try bound(isReversed ? 3 : 2)
+        let high = try bound(isReversed ? 2 : 3)
         scores = (low.0, low.1, high.0, high.1)
     }
 
@@ -188,8 +233,12 @@ private struct SortedRange: Sendable {
             lhs.score != rhs.score
                 ? lhs.score < rhs.score : lhs.field.name.readableBytesView.lexicographicallyPrecedes(rhs.field.name.readableBytesView)
         }
-        if isReversed { found.reverse() }
-        if let ranks { found = Array(found[ranks.of(found.count)]) }
+        if isReversed {
+            found.reverse()
+        }
+        if let ranks {
+            found = Array(found[ranks.of(found.count)])
+        }
         return found.dropFirst(offset).prefix(count).map(\.field)
     }
 }

@@ -5,22 +5,56 @@ extension Command {
     static let strings: [Command] = [
         Command("GET", 2, .string, [.readonly, .fast], keys: .one, "Returns the value of a key.", .keys(get)),
         Command(
-            "SET", -3, .string, [.write], keys: .one, overwritesValue: true,
-            "Stores a value. Supports EX, PX, EXAT, PXAT, KEEPTTL, NX, XX and GET.", .keys(set)),
+            "SET",
+            -3,
+            .string,
+            [.write],
+            keys: .one,
+            overwritesValue: true,
+            "Stores a value. Supports EX, PX, EXAT, PXAT, KEEPTTL, NX, XX and GET.",
+            .keys(set)
+        ),
         Command(
-            "SETEX", 4, .string, [.write], keys: .one, overwritesValue: true, "Stores a value with a TTL in seconds.",
-            setex(.seconds, "setex")),
+            "SETEX",
+            4,
+            .string,
+            [.write],
+            keys: .one,
+            overwritesValue: true,
+            "Stores a value with a TTL in seconds.",
+            setex(.seconds, "setex")
+        ),
         Command(
-            "PSETEX", 4, .string, [.write], keys: .one, overwritesValue: true, "Stores a value with a TTL in milliseconds.",
-            setex(.milliseconds, "psetex")),
+            "PSETEX",
+            4,
+            .string,
+            [.write],
+            keys: .one,
+            overwritesValue: true,
+            "Stores a value with a TTL in milliseconds.",
+            setex(.milliseconds, "psetex")
+        ),
         Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value unless the key exists.", .keys(setnx)),
         Command(
-            "GETSET", 3, .string, [.write, .fast], keys: .one, overwritesValue: true, "Stores a value and returns the old one.",
-            .keys(getset)),
+            "GETSET",
+            3,
+            .string,
+            [.write, .fast],
+            keys: .one,
+            overwritesValue: true,
+            "Stores a value and returns the old one.",
+            .keys(getset)
+        ),
         Command("GETDEL", 2, .string, [.write, .fast], keys: .one, "Removes a key and returns its value.", .keys(getdel)),
         Command(
-            "GETEX", -2, .string, [.write, .fast], keys: .one, "Returns a value and sets its expiry: EX, PX, EXAT, PXAT or PERSIST.",
-            .keys(getex)),
+            "GETEX",
+            -2,
+            .string,
+            [.write, .fast],
+            keys: .one,
+            "Returns a value and sets its expiry: EX, PX, EXAT, PXAT or PERSIST.",
+            .keys(getex)
+        ),
         Command("MGET", -2, .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
         Command("MSET", -3, .string, [.write], keys: .pairs, overwritesValue: true, "Stores several values.", .keys(mset)),
         Command("INCR", 2, .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
@@ -31,7 +65,14 @@ extension Command {
         Command("INCRBYFLOAT", 3, .string, [.write, .fast], keys: .one, "Increments a floating-point number.", .keys(incrbyfloat)),
         Command("STRLEN", 2, .string, [.readonly, .fast], keys: .one, "Returns the length of a value.", .keys(strlen)),
         Command(
-            "GETRANGE", 4, .string, [.readonly], keys: .one, "Returns a substring. Negative offsets count from the end.", .keys(getrange)),
+            "GETRANGE",
+            4,
+            .string,
+            [.readonly],
+            keys: .one,
+            "Returns a substring. Negative offsets count from the end.",
+            .keys(getrange)
+        ),
         Command("SUBSTR", 4, .string, [.readonly], keys: .one, "Same as GETRANGE.", .keys(getrange)),
         Command("SETRANGE", 4, .string, [.write], keys: .one, "Overwrites part of a value.", .keys(setrange)),
         Command("MSETNX", -3, .string, [.write], keys: .pairs, "Stores several values if none of the keys exists.", .work(msetnx)),
@@ -49,9 +90,13 @@ extension Command {
         .integer(Int64(try state.string()?.readableBytes ?? 0))
     }
 
-    private static func get(_ arguments: Arguments) throws(CommandError) -> KeyPlan { KeyPlan(arguments.array(1), .text) }
+    private static func get(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
+        KeyPlan(arguments.array(1), .text)
+    }
 
-    private static func strlen(_ arguments: Arguments) throws(CommandError) -> KeyPlan { KeyPlan(arguments.array(1), length) }
+    private static func strlen(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
+        KeyPlan(arguments.array(1), length)
+    }
 
     private static func mget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         KeyPlan((1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: valueOrNull) }, .list)
@@ -66,8 +111,11 @@ extension Command {
     }
 
     private static func getex(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard arguments.count > 2 else { return try get(arguments) }
-        var ttl: Duration?, index = 2
+        guard arguments.count > 2 else {
+            return try get(arguments)
+        }
+        var ttl: Duration?
+        var index = 2
         if !arguments.has("PERSIST", at: 2) {
             guard let parsedTTL = try Expiry.option(arguments, &index, "getex") else { throw .syntax }
             ttl = parsedTTL
@@ -75,7 +123,11 @@ extension Command {
         guard index == arguments.count - 1 else { throw .syntax }
         return KeyPlan.change(arguments.array(1)) { [ttl] state throws(CommandError) in
             guard let value = try state.string() else { return .null }
-            if let ttl { state.expire(after: ttl) } else { state.persist() }
+            if let ttl {
+                state.expire(after: ttl)
+            } else {
+                state.persist()
+            }
             return .bytes(value)
         }
     }
@@ -83,7 +135,9 @@ extension Command {
     private static func getrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let range = try IndexRange(arguments)
         return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
-            guard let value = try state.string() else { return .string("") }
+            guard let value = try state.string() else {
+                return .string("")
+            }
             let range = range.of(value.readableBytes)
             return .value(value.getSlice(at: value.readerIndex + range.lowerBound, length: range.count))
         }
@@ -91,12 +145,22 @@ extension Command {
 
     // MARK: Writing
 
-    private enum Condition: Sendable { case ifAbsent, ifPresent }
+    private enum Condition: Sendable {
+        case ifAbsent
+        case ifPresent
+    }
 
     private static func set(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let key = arguments.array(1), value = arguments.buffer(2)
-        if arguments.count == 3 { return KeyPlan(key, .store(value, ttl: nil)) }
-        var ttl: Duration?, condition: Condition?, keepsTTL = false, returnsOld = false, index = 3
+        let key = arguments.array(1)
+        let value = arguments.buffer(2)
+        if arguments.count == 3 {
+            return KeyPlan(key, .store(value, ttl: nil))
+        }
+        var ttl: Duration?
+        var condition: Condition?
+        var keepsTTL = false
+        var returnsOld = false
+        var index = 3
         while index < arguments.count {
             if arguments.has("NX", at: index), condition == nil {
                 condition = .ifAbsent
@@ -113,11 +177,19 @@ extension Command {
             }
             index += 1
         }
-        if condition == nil, !keepsTTL, !returnsOld { return KeyPlan(key, .store(value, ttl: ttl)) }
+        if condition == nil, !keepsTTL, !returnsOld {
+            return KeyPlan(key, .store(value, ttl: ttl))
+        }
         return KeyPlan.change(key) { [ttl, condition, keepsTTL, returnsOld] state throws(CommandError) in
             let old: Reply = returnsOld ? .value(try state.string()) : .null
-            if let condition, state.exists != (condition == .ifPresent) { return old }
-            if keepsTTL { state.replace(value) } else { state.store(value, ttl: ttl) }
+            if let condition, state.exists != (condition == .ifPresent) {
+                return old
+            }
+            if keepsTTL {
+                state.replace(value)
+            } else {
+                state.store(value, ttl: ttl)
+            }
             return returnsOld ? old : .ok
         }
     }
@@ -142,41 +214,63 @@ extension Command {
     }
 
     private static func mset(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        guard arguments.count % 2 == 1 else { throw .wrongCount("mset") }
+        guard arguments.count % 2 == 1 else {
+            throw .wrongCount("mset")
+        }
         return KeyPlan(
             stride(from: 1, to: arguments.count, by: 2).map {
                 KeyStep(key: arguments.array($0), operation: .store(arguments.buffer($0 + 1), ttl: nil))
-            }, .ok)
+            },
+            .ok
+        )
     }
 
     private static func msetnx(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        guard arguments.count % 2 == 1 else { throw .wrongCount("msetnx") }
-        let plan = try mset(arguments), database = session.database, keys = plan.steps.map { DatabaseKey($0.key, in: database) }
+        guard arguments.count % 2 == 1 else {
+            throw .wrongCount("msetnx")
+        }
+        let plan = try mset(arguments)
+        let database = session.database
+        let keys = plan.steps.map { DatabaseKey($0.key, in: database) }
         return .atomic(
             AtomicCommand(
-                keys: keys, needsValues: false,
+                keys: keys,
+                needsValues: false,
                 body: { space throws(AtomicCommand.Interruption) in
-                    for key in keys where try space.update(key, { $0.exists }) { return .integer(0) }
+                    for key in keys where try space.update(key, { $0.exists }) {
+                        return .integer(0)
+                    }
                     let reply = try space.run(plan, in: database)
                     return reply.isError ? reply : .integer(1)
-                }))
+                }
+            )
+        )
     }
 
     private static func setrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let offset = arguments.integer(2) else { throw .notInteger }
-        guard offset >= 0 else { throw CommandError("ERR offset is out of range") }
+        guard offset >= 0 else {
+            throw CommandError("ERR offset is out of range")
+        }
         let patch = arguments.buffer(3)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var value = try state.string() ?? ByteBuffer()
-            guard patch.readableBytes > 0 else { return .integer(Int64(value.readableBytes)) }
+            guard patch.readableBytes > 0 else {
+                return .integer(Int64(value.readableBytes))
+            }
             guard offset <= Int64(state.limits.valueBytesMax - patch.readableBytes) else {
                 throw CommandError("ERR string exceeds maximum allowed size, which is \(state.limits.valueBytesMax) bytes here")
             }
-            let start = Int(offset), gap = start - value.readableBytes
-            if gap > 0 { value.writeRepeatingByte(0, count: gap) }
+            let start = Int(offset)
+            let gap = start - value.readableBytes
+            if gap > 0 {
+                value.writeRepeatingByte(0, count: gap)
+            }
             value.setBuffer(patch, at: value.readerIndex + start)
             let end = value.readerIndex + start + patch.readableBytes
-            if end > value.writerIndex { value.moveWriterIndex(to: end) }
+            if end > value.writerIndex {
+                value.moveWriterIndex(to: end)
+            }
             state.replace(value)
             return .integer(Int64(value.readableBytes))
         }
@@ -194,9 +288,13 @@ extension Command {
 
     // MARK: Numbers
 
-    private static func incr(_ arguments: Arguments) throws(CommandError) -> KeyPlan { KeyPlan(arguments.array(1), .add(1)) }
+    private static func incr(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
+        KeyPlan(arguments.array(1), .add(1))
+    }
 
-    private static func decr(_ arguments: Arguments) throws(CommandError) -> KeyPlan { KeyPlan(arguments.array(1), .add(-1)) }
+    private static func decr(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
+        KeyPlan(arguments.array(1), .add(-1))
+    }
 
     private static func incrby(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(2) else { throw .notInteger }
@@ -205,7 +303,9 @@ extension Command {
 
     private static func decrby(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(2) else { throw .notInteger }
-        guard number != .min else { throw CommandError("ERR decrement would overflow") }
+        guard number != .min else {
+            throw CommandError("ERR decrement would overflow")
+        }
         return KeyPlan(arguments.array(1), .add(-number))
     }
 
@@ -224,7 +324,9 @@ extension Command {
 enum CheckedArithmetic {
     static func sum(_ number: Int64, _ increment: Int64) throws(CommandError) -> Int64 {
         let (sum, isTooLarge) = number.addingReportingOverflow(increment)
-        if isTooLarge { throw CommandError("ERR increment or decrement would overflow") }
+        if isTooLarge {
+            throw CommandError("ERR increment or decrement would overflow")
+        }
         return sum
     }
 
@@ -232,9 +334,12 @@ enum CheckedArithmetic {
         var text = [CChar](repeating: 0, count: 80)
         guard !number.utf8.contains(0), !increment.utf8.contains(0) else { throw .notDecimal }
         switch peercache_add_decimals(number, increment, &text, text.count) {
-        case 0: return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-        case 3: throw CommandError("ERR increment would produce NaN or Infinity")
-        default: throw .notDecimal
+        case 0:
+            return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
+        case 3:
+            throw CommandError("ERR increment would produce NaN or Infinity")
+        default:
+            throw .notDecimal
         }
     }
 }
@@ -242,7 +347,9 @@ enum CheckedArithmetic {
 extension KeyOperation {
     static func storeIfAbsent(_ value: ByteBuffer, ttl: Duration?, isNew: Reply, else old: Reply) -> KeyOperation {
         .change { state throws(CommandError) -> Reply in
-            if state.exists { return old }
+            if state.exists {
+                return old
+            }
             state.store(value, ttl: ttl)
             return isNew
         }

@@ -4,14 +4,23 @@ extension Command {
         Command("EXEC", 1, .transactions, [], "Runs the queued commands atomically.", .exec),
         Command("DISCARD", 1, .transactions, [.fast], "Discards the queued commands.", .discard),
         Command(
-            "WATCH", -2, .transactions, [.fast], keys: .all, "Aborts the next EXEC if any of the keys is written before it.",
-            .work(watch)),
+            "WATCH",
+            -2,
+            .transactions,
+            [.fast],
+            keys: .all,
+            "Aborts the next EXEC if any of the keys is written before it.",
+            .work(watch)
+        ),
         Command("UNWATCH", 1, .transactions, [.fast], "Stops watching all keys.", .session(unwatch)),
     ]
 
     private static func watch(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
-        let keys = (1..<arguments.count).map { arguments.array($0) }, database = session.database
-        if let key = keys.first(where: { $0.count > server.limits.keyBytesMax }) { throw .keyTooLong(key, server.limits) }
+        let keys = (1..<arguments.count).map { arguments.array($0) }
+        let database = session.database
+        if let key = keys.first(where: { $0.count > server.limits.keyBytesMax }) {
+            throw .keyTooLong(key, server.limits)
+        }
         let watched = session.watched ?? WatchedKeys()
         guard watched.count + keys.count <= WatchedKeys.countMax else {
             throw CommandError("ERR more than \(WatchedKeys.countMax) keys are watched")
@@ -20,7 +29,11 @@ extension Command {
         // Treat `WATCH` as a write, so that the client's next read waits for it. That read could otherwise return a value that is older
         // than the watched version.
         return .task(.some(keys, database: database, isWrite: true)) {
-            do { try await watched.watch(keys, in: database, of: server) } catch { return .error(CommandError(error).text) }
+            do {
+                try await watched.watch(keys, in: database, of: server)
+            } catch {
+                return .error(CommandError(error).text)
+            }
             return .ok
         }
     }

@@ -38,12 +38,16 @@ enum UnsupportedCommands {
     ]
 
     private static let featureByCommand: [String: String] = Dictionary(
-        all.flatMap { feature, names in names.map { ($0, feature) } }, uniquingKeysWith: { first, _ in first })
+        all.flatMap { feature, names in names.map { ($0, feature) } },
+        uniquingKeysWith: { first, _ in first }
+    )
 
     /// Returns the error for a command that is not in the ``CommandTable``.
     static func error(for arguments: Arguments) -> CommandError {
         let name = arguments.text(0)
-        if let feature = featureByCommand[name.uppercased()] { return CommandError("NOTSUPPORTED PeerCache does not support \(feature)") }
+        if let feature = featureByCommand[name.uppercased()] {
+            return CommandError("NOTSUPPORTED PeerCache does not support \(feature)")
+        }
         if ["ASKING", "CLUSTER", "READONLY", "READWRITE"].contains(name.uppercased()) {
             return CommandError("ERR This instance has cluster support disabled")
         }

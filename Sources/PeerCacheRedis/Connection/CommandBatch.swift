@@ -13,7 +13,10 @@ struct CommandBatch: Sendable {
     private(set) var steps: [KeyStep] = []
     private(set) var byteCount = 0
 
-    init(_ kind: Kind, database: Int) { (self.kind, self.database) = (kind, database) }
+    init(_ kind: Kind, database: Int) {
+        self.kind = kind
+        self.database = database
+    }
 
     mutating func append(_ step: KeyStep, number: Int, byteCount: Int) {
         sequenceNumbers.append(number)
@@ -27,9 +30,12 @@ extension KeyPlan {
     var batchKind: CommandBatch.Kind? {
         guard steps.count == 1, case .single = combination else { return nil }
         return switch steps[0].operation {
-        case .text, .read: .read
-        case .store(_, let ttl) where ttl.map { $0 > .zero } ?? true: .store(ttl: ttl)
-        case .store, .remove, .change, .readTTL: nil
+        case .text, .read:
+            .read
+        case .store(_, let ttl) where ttl.map { $0 > .zero } ?? true:
+            .store(ttl: ttl)
+        case .store, .remove, .change, .readTTL:
+            nil
         }
     }
 }

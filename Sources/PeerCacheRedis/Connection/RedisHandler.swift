@@ -49,7 +49,9 @@ final class RedisHandler: ChannelInboundHandler {
     private var timeout: Scheduled<Void>?
 
     init(server: RedisServer, tasks: TaskOwner, session: Session) {
-        (self.server, self.tasks, self.session) = (server, tasks, session)
+        self.server = server
+        self.tasks = tasks
+        self.session = session
         parser = RespParser(limits: session.isAuthenticated ? server.limits.parser : .unauthenticated)
     }
 
@@ -57,11 +59,15 @@ final class RedisHandler: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        if isDraining { return }
+        if isDraining {
+            return
+        }
         if input.readableBytes == 0 {
             input = bytes
         } else {
-            if input.readerIndex > input.readableBytes { input.discardReadBytes() }
+            if input.readerIndex > input.readableBytes {
+                input.discardReadBytes()
+            }
             input.writeBuffer(&bytes)
         }
         bytes = ByteBuffer()
@@ -72,16 +78,25 @@ final class RedisHandler: ChannelInboundHandler {
         isWritable = context.channel.isWritable
         timeout?.cancel()
         timeout = nil
-        if isWritable { processPending(context) } else { scheduleWriteTimeout(context) }
+        if isWritable {
+            processPending(context)
+        } else {
+            scheduleWriteTimeout(context)
+        }
         context.fireChannelWritabilityChanged()
     }
 
     /// Schedules a timeout that closes the connection unless the client reads some of its pending replies.
     private func scheduleWriteTimeout(_ context: ChannelHandlerContext) {
-        let unsent = Self.unsentBytes(context), bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
+        let unsent = Self.unsentBytes(context)
+        let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(in: Self.writeTimeout) {
             let (handler, context) = bound.value
-            if Self.unsentBytes(context) < unsent { handler.scheduleWriteTimeout(context) } else { context.close(promise: nil) }
+            if Self.unsentBytes(context) < unsent {
+                handler.scheduleWriteTimeout(context)
+            } else {
+                context.close(promise: nil)
+            }
         }
     }
 
@@ -91,7 +106,9 @@ final class RedisHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         // Let the commands in flight finish. The client may still want them to run, and may simply not need the replies.
-        (isDraining, isClosed, blocked) = (true, true, nil)
+        isDraining = true
+        isClosed = true
+        blocked = nil
         timeout?.cancel()
         input = ByteBuffer()
         updateInputBytes(0)
@@ -99,11 +116,15 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard event is ServerShutdownEvent else { return context.fireUserInboundEventTriggered(event) }
+        guard event is ServerShutdownEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         startDraining(context)
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.close(promise: nil)
+    }
 
     // MARK: Commands
 
@@ -126,11 +147,15 @@ final class RedisHandler: ChannelInboundHandler {
             startBatches(context)
             flush(context)
             // If commands are still buffered, run another iteration, because no other event would start them.
-            if !needsInput, !isDraining, canStartCommand { needsAnotherPass = true }
+            if !needsInput, !isDraining, canStartCommand {
+                needsAnotherPass = true
+            }
         }
         isProcessing = false
         // Drop the reference to the buffer so that the channel can reuse its memory for the next read.
-        if input.readableBytes == 0 { input = ByteBuffer() }
+        if input.readableBytes == 0 {
+            input = ByteBuffer()
+        }
         setAutoRead(context, isDraining || canStartCommand)
     }
 
@@ -153,25 +178,35 @@ final class RedisHandler: ChannelInboundHandler {
             if session.isAuthenticated != wasAuthenticated {
                 parser.limits = session.isAuthenticated ? server.limits.parser : .unauthenticated
             }
-            if output.buffer.readableBytes >= Self.flushThreshold { flush(context) }
+            if output.buffer.readableBytes >= Self.flushThreshold {
+                flush(context)
+            }
         }
         return false
     }
 
     private func perform(_ work: Work, _ context: ChannelHandlerContext) {
         switch work {
-        case .reply(let reply): respond(reply)
+        case .reply(let reply):
+            respond(reply)
         case .keys(let plan, let database) where plan.steps.count > 1 && !plan.isRead:
             var command = AtomicCommand(plan, database: database)
             command.runWithoutLocks = { [server] in await server.runner(database).runWithoutLocks(plan) }
             perform(.atomic(command), context)
         case .keys(let plan, let database):
             let access = queue.isEmpty ? .nothing : access(plan.steps, database)
-            guard queue.mayStart(access) else { return blocked = (work, access) }
+            guard queue.mayStart(access) else {
+                blocked = (work, access)
+                return
+            }
             let runner = server.runner(database)
-            if queue.isEmpty, runner.writeNow(plan, session.version, to: &output) { return }
+            if queue.isEmpty, runner.writeNow(plan, session.version, to: &output) {
+                return
+            }
             var progress = KeyRunner.Progress()
-            if let reply = runner.runNow(plan, &progress) { return respond(reply) }
+            if let reply = runner.runNow(plan, &progress) {
+                return respond(reply)
+            }
             let keyAccess = queue.isEmpty ? self.access(plan.steps, database) : access
             if let kind = plan.batchKind {
                 add(plan.steps[0], to: kind, database, keyAccess)
@@ -181,29 +216,45 @@ final class RedisHandler: ChannelInboundHandler {
         case .atomic(let command):
             // A script can use keys that it has not declared.
             let access = command.runsScript && command.keys.isEmpty ? .all : self.access(command.keys, isWrite: !command.isReadOnly)
-            guard queue.mayStart(access) else { return blocked = (work, access) }
+            guard queue.mayStart(access) else {
+                blocked = (work, access)
+                return
+            }
             start(access, context) { [server] in await AtomicRunner.run(command, on: server) }
         case .task(let scope, let body):
             let access = access(scope)
-            guard queue.mayStart(access) else { return blocked = (work, access) }
+            guard queue.mayStart(access) else {
+                blocked = (work, access)
+                return
+            }
             start(access, context, body)
         case .transaction(let transaction):
             let changesSession = transaction.checkpoint != session.checkpoint
             let access = changesSession ? .all : transaction.keys.map { self.access($0, isWrite: true) } ?? .all
-            guard queue.mayStart(access) else { return blocked = (work, access) }
-            if changesSession { rollback = transaction.checkpoint }
+            guard queue.mayStart(access) else {
+                blocked = (work, access)
+                return
+            }
+            if changesSession {
+                rollback = transaction.checkpoint
+            }
             start(access, context) { [server] in await transaction.run(server) }
         case .close(let reply):
-            if let reply { respond(reply) }
+            if let reply {
+                respond(reply)
+            }
             startDraining(context)
         }
     }
 
     private func access(_ scope: Work.KeyScope) -> ReplyQueue.Access {
         switch scope {
-        case .nothing: .nothing
-        case .all: .all
-        case .some(let keys, let database, let isWrite): ReplyQueue.Access(keys: keys.map { hash($0, database) }, isWrite: isWrite)
+        case .nothing:
+            .nothing
+        case .all:
+            .all
+        case .some(let keys, let database, let isWrite):
+            ReplyQueue.Access(keys: keys.map { hash($0, database) }, isWrite: isWrite)
         }
     }
 
@@ -223,7 +274,11 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     private func respond(_ reply: Reply) {
-        if queue.isEmpty { output.write(reply, session.version) } else { queue.add(reply, session.version) }
+        if queue.isEmpty {
+            output.write(reply, session.version)
+        } else {
+            queue.add(reply, session.version)
+        }
     }
 
     private func start(_ access: ReplyQueue.Access, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> Reply) {
@@ -236,7 +291,9 @@ final class RedisHandler: ChannelInboundHandler {
         let byteCount = parser.command.bytes.readableBytes
         inFlightBytes += byteCount
         let batchIndex = batches.firstIndex { $0.kind == kind && $0.database == database }
-        if batchIndex == nil { batches.append(CommandBatch(kind, database: database)) }
+        if batchIndex == nil {
+            batches.append(CommandBatch(kind, database: database))
+        }
         batches[batchIndex ?? batches.count - 1].append(step, number: queue.start(access, session.version), byteCount: byteCount)
     }
 
@@ -252,15 +309,21 @@ final class RedisHandler: ChannelInboundHandler {
     /// - Parameter numbers: The sequence numbers of the commands that `body` answers, in order.
     /// - Parameter byteCount: The size of those commands, as added to ``inFlightBytes``.
     private func start(
-        _ numbers: [Int], _ byteCount: Int, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> [Reply]
+        _ numbers: [Int],
+        _ byteCount: Int,
+        _ context: ChannelHandlerContext,
+        _ body: @escaping @Sendable () async -> [Reply]
     ) {
-        let loop = context.eventLoop, bound = NIOLoopBound((self, context), eventLoop: loop)
+        let loop = context.eventLoop
+        let bound = NIOLoopBound((self, context), eventLoop: loop)
         let taskID = tasks.start {
             let replies = await body()
             loop.execute {
                 let (handler, context) = bound.value
                 handler.finish(numbers, replies, byteCount, context)
-                if !handler.isClosed { handler.processPending(context) }
+                if !handler.isClosed {
+                    handler.processPending(context)
+                }
             }
         }
         guard taskID == nil else { return }
@@ -270,7 +333,9 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func finish(_ numbers: [Int], _ replies: [Reply], _ byteCount: Int, _ context: ChannelHandlerContext) {
         inFlightBytes -= byteCount
-        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList { session.restore(checkpoint, server) }
+        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList {
+            session.restore(checkpoint, server)
+        }
         for (number, reply) in zip(numbers, replies) {
             window = reply.byteCount > Self.largeReplyBytes ? max(1, window / 2) : min(Self.inFlightMax, window + 1)
             queue.finish(number, reply)
@@ -285,10 +350,14 @@ final class RedisHandler: ChannelInboundHandler {
     private func flush(_ context: ChannelHandlerContext) {
         while isWritable, let (reply, version) = queue.next() {
             output.write(reply, version)
-            if output.buffer.readableBytes >= Self.flushThreshold { send(context) }
+            if output.buffer.readableBytes >= Self.flushThreshold {
+                send(context)
+            }
         }
         send(context)
-        if isDraining, !isClosed, queue.isEmpty, blocked == nil { close(context) }
+        if isDraining, !isClosed, queue.isEmpty, blocked == nil {
+            close(context)
+        }
     }
 
     private func send(_ context: ChannelHandlerContext) {
@@ -338,7 +407,9 @@ final class RedisHandler: ChannelInboundHandler {
     /// Updates this connection's share of the server's buffered input. The first 64 KiB are not counted.
     private func updateInputBytes(_ bytes: Int) {
         let newCount = max(0, bytes - 64 << 10)
-        if newCount == countedBytes { return }
+        if newCount == countedBytes {
+            return
+        }
         server.inputBytes.wrappingAdd(newCount - countedBytes, ordering: .relaxed)
         countedBytes = newCount
     }

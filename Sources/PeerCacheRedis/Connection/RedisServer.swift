@@ -38,10 +38,14 @@ final class RedisServer: Sendable {
     let inputBytes = Atomic<Int>(0)
 
     init(
-        databases: [Database], password: String?, limits: ServerLimits = .init(),
+        databases: [Database],
+        password: String?,
+        limits: ServerLimits = .init(),
         snapshot: @escaping @Sendable () -> PeerSnapshot? = { nil }
     ) {
-        (self.databases, self.limits, self.snapshot) = (databases, limits, snapshot)
+        self.databases = databases
+        self.limits = limits
+        self.snapshot = snapshot
         self.password = password.map { Array($0.utf8) }
         runners = databases.map { [readFailures] in
             KeyRunner(store: $0.store, changes: $0.changes, limits: limits, failures: readFailures)
@@ -52,19 +56,31 @@ final class RedisServer: Sendable {
 
     var counters: RedisPortCounters {
         RedisPortCounters(
-            clients: connections.load(ordering: .relaxed), clientsMax: limits.connectionsMax, commands: commands.load(ordering: .relaxed),
-            refusedConnections: connectionsRefused.load(ordering: .relaxed))
+            clients: connections.load(ordering: .relaxed),
+            clientsMax: limits.connectionsMax,
+            commands: commands.load(ordering: .relaxed),
+            refusedConnections: connectionsRefused.load(ordering: .relaxed)
+        )
     }
 
-    func store(_ database: Int) -> any KeyStore { databases[database].store }
+    func store(_ database: Int) -> any KeyStore {
+        databases[database].store
+    }
 
-    func runner(_ database: Int) -> KeyRunner { runners[database] }
+    func runner(_ database: Int) -> KeyRunner {
+        runners[database]
+    }
 
     /// Records a session for `CLIENT LIST`, unless its connection has closed.
     func recordSession(_ session: Session) {
         var session = session
-        (session.transaction, session.watched) = (nil, nil)
-        clients.withLock { if $0[session.id] != nil { $0[session.id] = session } }
+        session.transaction = nil
+        session.watched = nil
+        clients.withLock {
+            if $0[session.id] != nil {
+                $0[session.id] = session
+            }
+        }
     }
 
     /// Verifies a client's credentials. As in Redis, any password is accepted if none is configured.
@@ -82,7 +98,9 @@ final class RedisServer: Sendable {
     /// Compares in constant time, so that the duration does not reveal how much of the password matched.
     private static func isEqual(_ candidate: [UInt8], _ expected: [UInt8]) -> Bool {
         var difference = candidate.count ^ expected.count
-        for index in expected.indices { difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count])) }
+        for index in expected.indices {
+            difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count]))
+        }
         return difference == 0
     }
 }

@@ -33,17 +33,27 @@ struct ReplyQueue {
     var count: Int { entries.count }
 
     func mayStart(_ access: Access) -> Bool {
-        if running == 0 { return true }
-        if access.coversAllKeys { return false }
-        if access.keys.isEmpty { return true }
+        if running == 0 {
+            return true
+        }
+        if access.coversAllKeys {
+            return false
+        }
+        if access.keys.isEmpty {
+            return true
+        }
         return runningAllKeys == 0 && access.keys.allSatisfy { key in inFlightByKey[key].map { $0 > 0 && !access.isWrite } ?? true }
     }
 
     /// Registers a command as in flight and returns the sequence number to pass to `finish`.
     mutating func start(_ access: Access, _ version: RespVersion) -> Int {
         running += 1
-        if access.coversAllKeys { runningAllKeys += 1 }
-        for key in access.keys { inFlightByKey[key] = access.isWrite ? -1 : inFlightByKey[key, default: 0] + 1 }
+        if access.coversAllKeys {
+            runningAllKeys += 1
+        }
+        for key in access.keys {
+            inFlightByKey[key] = access.isWrite ? -1 : inFlightByKey[key, default: 0] + 1
+        }
         entries.append(Entry(access: access, version: version))
         return first + entries.count - 1
     }
@@ -54,7 +64,9 @@ struct ReplyQueue {
         guard entries[index].reply == nil else { return }
         let access = entries[index].access
         running -= 1
-        if access.coversAllKeys { runningAllKeys -= 1 }
+        if access.coversAllKeys {
+            runningAllKeys -= 1
+        }
         for key in access.keys {
             let left = access.isWrite ? 0 : inFlightByKey[key, default: 1] - 1
             inFlightByKey[key] = left > 0 ? left : nil
@@ -89,10 +101,14 @@ extension Reply {
     /// The approximate size of the reply's payload.
     var byteCount: Int {
         switch self {
-        case .bytes(let bytes): bytes.readableBytes
-        case .status(let text), .error(let text), .text(let text), .decimal(let text): text.utf8.count
-        case .integer, .null, .nullList: 0
-        case .list(let items), .set(let items), .map(let items), .pairs(let items): items.reduce(0) { $0 + 16 + $1.byteCount }
+        case .bytes(let bytes):
+            bytes.readableBytes
+        case .status(let text), .error(let text), .text(let text), .decimal(let text):
+            text.utf8.count
+        case .integer, .null, .nullList:
+            0
+        case .list(let items), .set(let items), .map(let items), .pairs(let items):
+            items.reduce(0) { $0 + 16 + $1.byteCount }
         }
     }
 }

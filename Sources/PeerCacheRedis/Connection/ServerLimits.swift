@@ -26,7 +26,8 @@ struct ServerLimits: Sendable {
     func capped(byOwner bytesMax: Int) -> ServerLimits {
         guard bytesMax < valueBytesMax else { return self }
         var limits = self
-        (limits.valueBytesMax, limits.valueLimitMessage) = (bytesMax, "the limit of the key's owner is \(bytesMax)")
+        limits.valueBytesMax = bytesMax
+        limits.valueLimitMessage = "the limit of the key's owner is \(bytesMax)"
         return limits
     }
 

@@ -33,8 +33,10 @@ struct Session: Sendable {
     var checkpoint: Checkpoint { Checkpoint(database: database, name: name, library: library, libraryVersion: libraryVersion) }
 
     mutating func restore(_ checkpoint: Checkpoint, _ server: RedisServer) {
-        (database, name) = (checkpoint.database, checkpoint.name)
-        (library, libraryVersion) = (checkpoint.library, checkpoint.libraryVersion)
+        database = checkpoint.database
+        name = checkpoint.name
+        library = checkpoint.library
+        libraryVersion = checkpoint.libraryVersion
         server.recordSession(self)
     }
 }
@@ -43,7 +45,8 @@ struct Session: Sendable {
 enum Work: Sendable {
     /// The keys that a task involves. A client's commands on the same keys take effect in the order in which they were sent.
     enum KeyScope: Sendable {
-        case nothing, all
+        case nothing
+        case all
         case some([[UInt8]], database: Int, isWrite: Bool)
     }
 
@@ -58,53 +61,84 @@ enum Work: Sendable {
 
 extension Session {
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
-        if let problem = arguments.discardReason { return refuse(CommandError(problem)) }
+        if let problem = arguments.discardReason {
+            return refuse(CommandError(problem))
+        }
         guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
             // A web page can make a browser send an HTTP request to this port. Disconnect, so that the HTTP body is not run as commands.
-            if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) { return .close(nil) }
+            if arguments.has("POST", at: 0) || arguments.has("HOST:", at: 0) {
+                return .close(nil)
+            }
             return refuse(isAuthenticated ? UnsupportedCommands.error(for: arguments) : .notAuthenticated)
         }
-        guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else { return refuse(.notAuthenticated) }
-        guard command.acceptsArgumentCount(count: arguments.count) else { return refuse(.wrongCount(command.name)) }
-        if let work = rejectOversizedArgument(arguments, command, server) { return work }
+        guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else {
+            return refuse(.notAuthenticated)
+        }
+        guard command.acceptsArgumentCount(count: arguments.count) else {
+            return refuse(.wrongCount(command.name))
+        }
+        if let work = rejectOversizedArgument(arguments, command, server) {
+            return work
+        }
         switch command.action {
-        case .quit: return .close(.ok)
+        case .quit:
+            return .close(.ok)
         case .reset:
             self = Session(id: id, address: address, isAuthenticated: !server.hasPassword)
             server.recordSession(self)
             return .reply(.status("RESET"))
         case .multi:
-            if transaction != nil { return .reply(.error("ERR MULTI calls can not be nested")) }
+            if transaction != nil {
+                return .reply(.error("ERR MULTI calls can not be nested"))
+            }
             transaction = Transaction(checkpoint: checkpoint)
             return .reply(.ok)
         case .discard:
-            guard let transaction else { return .reply(.error("ERR DISCARD without MULTI")) }
-            (self.transaction, watched) = (nil, nil)
+            guard let transaction else {
+                return .reply(.error("ERR DISCARD without MULTI"))
+            }
+            self.transaction = nil
+            watched = nil
             restore(transaction.checkpoint, server)
             return .reply(.ok)
         case .exec:
-            guard var transaction else { return .reply(.error("ERR EXEC without MULTI")) }
+            guard var transaction else {
+                return .reply(.error("ERR EXEC without MULTI"))
+            }
             transaction.watched = watched
-            (self.transaction, watched) = (nil, nil)
+            self.transaction = nil
+            watched = nil
             if transaction.hasQueueError {
                 restore(transaction.checkpoint, server)
                 return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
             }
             return transaction.parts.isEmpty && transaction.watched == nil ? .reply(.emptyList) : .transaction(transaction)
-        case .keys, .work, .session, .server, .database: break
+        case .keys, .work, .session, .server, .database:
+            break
         }
-        guard var queued = transaction else { return work(of: command, arguments, server) }
-        if command.flags.contains(.isForbiddenInMulti) { return refuse(CommandError("ERR Command not allowed inside a transaction")) }
-        if command.name == "WATCH" { return .reply(.error("ERR WATCH inside MULTI is not allowed")) }
+        guard var queued = transaction else {
+            return work(of: command, arguments, server)
+        }
+        if command.flags.contains(.isForbiddenInMulti) {
+            return refuse(CommandError("ERR Command not allowed inside a transaction"))
+        }
+        if command.name == "WATCH" {
+            return .reply(.error("ERR WATCH inside MULTI is not allowed"))
+        }
         // The command is interpreted now, so that a `SELECT` applies to the rest of the transaction.
         transaction = nil
-        let watchedBefore = watched, work = work(of: command, arguments, server)
+        let watchedBefore = watched
+        let work = work(of: command, arguments, server)
         // If the command was `UNWATCH`, undo it. A queued `UNWATCH` must not stop `EXEC` from checking the watched keys.
         watched = watchedBefore
         var bytes = arguments.bytes.readableBytes
         // An immediate reply has already been built and stays in memory, so it counts towards the transaction's size.
-        if case .reply(let reply) = work { bytes += 2 * reply.byteCount }
-        do { try queued.add(work, bytes: bytes) } catch {
+        if case .reply(let reply) = work {
+            bytes += 2 * reply.byteCount
+        }
+        do {
+            try queued.add(work, bytes: bytes)
+        } catch {
             transaction = queued
             return refuse(error)
         }
@@ -115,21 +149,35 @@ extension Session {
     private mutating func work(of command: Command, _ arguments: Arguments, _ server: RedisServer) -> Work {
         do throws(CommandError) {
             switch command.action {
-            case .keys(let plan): return .keys(try plan(arguments), database: database)
-            case .work(let body): return try body(arguments, &self, server)
-            case .session(let body): return .reply(try body(arguments, &self, server))
-            case .server(let body): return .task(.nothing, task(body, arguments, server))
-            case .database(let body): return .task(.all, task(body, arguments, server))
-            case .multi, .exec, .discard, .quit, .reset: return .reply(.ok)
+            case .keys(let plan):
+                return .keys(try plan(arguments), database: database)
+            case .work(let body):
+                return try body(arguments, &self, server)
+            case .session(let body):
+                return .reply(try body(arguments, &self, server))
+            case .server(let body):
+                return .task(.nothing, task(body, arguments, server))
+            case .database(let body):
+                return .task(.all, task(body, arguments, server))
+            case .multi, .exec, .discard, .quit, .reset:
+                return .reply(.ok)
             }
-        } catch { return .reply(.error(error.text)) }
+        } catch {
+            return .reply(.error(error.text))
+        }
     }
 
     private func task(
-        _ body: @escaping @Sendable (Arguments, Session, RedisServer) async throws -> Reply, _ arguments: Arguments, _ server: RedisServer
+        _ body: @escaping @Sendable (Arguments, Session, RedisServer) async throws -> Reply,
+        _ arguments: Arguments,
+        _ server: RedisServer
     ) -> @Sendable () async -> Reply {
         { [self] in
-            do { return try await body(arguments, self, server) } catch let error as CommandError { return .error(error.text) } catch {
+            do {
+                return try await body(arguments, self, server)
+            } catch let error as CommandError {
+                return .error(error.text)
+            } catch {
                 return .error(CommandError(error).text)
             }
         }
@@ -146,7 +194,9 @@ extension Session {
         guard let index = (0..<arguments.count).first(where: { arguments.isDiscarded($0) }) else { return nil }
         let error = CommandError("ERR an argument is \(arguments.byteCount(index)) bytes; \(server.limits.valueLimitMessage)")
         let keys = command.keys.indices(count: arguments.count).filter { !arguments.isDiscarded($0) }
-        guard command.overwritesValue, !keys.isEmpty, transaction == nil else { return refuse(error) }
+        guard command.overwritesValue, !keys.isEmpty, transaction == nil else {
+            return refuse(error)
+        }
         let removal = KeyOperation.change { state throws(CommandError) -> Reply in
             state.remove()
             return .error(error.text)
@@ -160,9 +210,12 @@ extension CommandError {
 
     init(_ problem: Arguments.DiscardReason) {
         switch problem {
-        case .tooManyArguments: self.init("ERR the command has too many arguments. Split it into smaller commands")
-        case .tooLong: self.init("ERR the command is too long. Split it into smaller commands")
-        case .inputBufferFull: self.init("TRYAGAIN the server's input buffers are full")
+        case .tooManyArguments:
+            self.init("ERR the command has too many arguments. Split it into smaller commands")
+        case .tooLong:
+            self.init("ERR the command is too long. Split it into smaller commands")
+        case .inputBufferFull:
+            self.init("TRYAGAIN the server's input buffers are full")
         }
     }
 }

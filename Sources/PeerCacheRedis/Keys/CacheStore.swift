@@ -29,8 +29,12 @@ final class CacheStore: KeyStore {
 
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await cache.waitToRead(keys)
-        do { return try await cache.getMany(keys) } catch let error as PeerCacheError {
-            if [.loadFailed, .loadTimedOut].contains(error.code) { hasLoadFailed.store(true, ordering: .relaxed) }
+        do {
+            return try await cache.getMany(keys)
+        } catch let error as PeerCacheError {
+            if [.loadFailed, .loadTimedOut].contains(error.code) {
+                hasLoadFailed.store(true, ordering: .relaxed)
+            }
             throw error
         }
     }
@@ -49,30 +53,44 @@ final class CacheStore: KeyStore {
         if stored.tags.isEmpty {
             do {
                 return try await cache.excludingTransactions(on: values.map(\.key)) { await cache.setEach(values, ttl: stored.ttl) }
-            } catch { return values.map { _ in error } }
+            } catch {
+                return values.map { _ in error }
+            }
         }
         // These values need a tag (see `ExpiryPolicy`). A batch cannot carry tags, so write the values one at a time.
         var errors = [(any Error)?](repeating: nil, count: values.count)
-        for (index, (key, value)) in values.enumerated() { do { try await set(key, value, ttl: ttl) } catch { errors[index] = error } }
+        for (index, (key, value)) in values.enumerated() {
+            do {
+                try await set(key, value, ttl: ttl)
+            } catch {
+                errors[index] = error
+            }
+        }
         return errors
     }
 
-    func removeAll() async throws { try await cache.removeAll() }
+    func removeAll() async throws {
+        try await cache.removeAll()
+    }
 
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         try await cache.change(key) { try translate($0, decide) }
     }
 
     private func translate<Result>(
-        _ entry: ByteCache.Entry?, _ decide: (StoredValue?) throws -> (KeyChange, Result)
+        _ entry: ByteCache.Entry?,
+        _ decide: (StoredValue?) throws -> (KeyChange, Result)
     ) rethrows -> (ByteCache.Change, Result) {
-        let value = entry.map { expiry.value($0, readAt: cache.now) }, (change, result) = try decide(value)
+        let value = entry.map { expiry.value($0, readAt: cache.now) }
+        let (change, result) = try decide(value)
         return (expiry.change(change, of: entry, hasDefaultTTL: value?.hasDefaultTTL ?? false), result)
     }
 
     var isStrict: Bool { cache.isStrict }
 
-    func refuseIfStrict() throws { try cache.rejectIfStrict() }
+    func refuseIfStrict() throws {
+        try cache.rejectIfStrict()
+    }
 
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         try await cache.lock(keys, mode, valueBytesMax: valueBytesMax, until: deadline).map { CacheLocks(keys: $0, expiry: expiry) }
@@ -90,15 +108,23 @@ final class CacheStore: KeyStore {
 
     var now: Stamp { cache.now }
 
-    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool { await cache.areUnchanged(keys, since: stamp) }
+    func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
+        await cache.areUnchanged(keys, since: stamp)
+    }
 
-    func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool { cache.areUnchangedNow(keys, since: stamp) }
+    func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
+        cache.areUnchangedNow(keys, since: stamp)
+    }
 
     var cursorEnd: Int { BucketIndex.count }
 
-    func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) { try await cache.keys(from: cursor) }
+    func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
+        try await cache.keys(from: cursor)
+    }
 
-    func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? { cache.getNow(key, body) }
+    func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
+        cache.getNow(key, body)
+    }
 
     func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         let (ttl, tags) = expiry.stored(ttl)
@@ -134,7 +160,11 @@ private struct CacheLocks: KeyLocks {
         expiry.change(change, of: keys.entries[key]?.cached, hasDefaultTTL: self[key].stored?.hasDefaultTTL ?? false)
     }
 
-    func countReads() { keys.countReads() }
+    func countReads() {
+        keys.countReads()
+    }
 
-    func release(except retained: Set<[UInt8]>) { keys.release(except: retained) }
+    func release(except retained: Set<[UInt8]>) {
+        keys.release(except: retained)
+    }
 }

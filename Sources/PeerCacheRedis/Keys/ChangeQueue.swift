@@ -14,6 +14,7 @@ final class ChangeQueue: Sendable {
         let deadline: Int64
         let continuation: UnsafeContinuation<Wakeup, Never>
     }
+
     private enum Wakeup: Sendable {
         /// Another caller ran this update as part of its batch.
         case done(Result<[Reply], any Error>)
@@ -35,9 +36,14 @@ final class ChangeQueue: Sendable {
     private static let batchNanosecondsMax: Int64 = 20_000_000
 
     func change(
-        _ key: [UInt8], in store: any KeyStore, _ limits: ServerLimits, isScript: Bool = false, _ body: @escaping Body
+        _ key: [UInt8],
+        in store: any KeyStore,
+        _ limits: ServerLimits,
+        isScript: Bool = false,
+        _ body: @escaping Body
     ) async throws -> [Reply] {
-        let lane = QueueKey(key: key, isScript: isScript), deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
+        let lane = QueueKey(key: key, isScript: isScript)
+        let deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
         let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Wakeup, Never>) in
             let isFirst = waiting.withLock { waiting in
                 let isFirst = waiting[lane] == nil
@@ -48,16 +54,20 @@ final class ChangeQueue: Sendable {
                 }
                 return isFirst
             }
-            if isFirst { continuation.resume(returning: .lead([])) }
+            if isFirst {
+                continuation.resume(returning: .lead([]))
+            }
         }
         switch wakeup {
-        case .done(let result): return try result.get()
+        case .done(let result):
+            return try result.get()
         case .lead(var followers):
             defer { promoteNextLeader(lane, followers) }
             do {
                 let bodies = [body] + followers.map(\.body)
                 func decide(_ stored: StoredValue?) -> (KeyChange, [[Reply]]) {
-                    var state = KeyState(stored, limits), replies: [[Reply]] = []
+                    var state = KeyState(stored, limits)
+                    var replies: [[Reply]] = []
                     let batchDeadline = ClusterClock.monotonicNanoseconds + Self.batchNanosecondsMax
                     for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
                         replies.append(body(&state))
@@ -73,10 +83,13 @@ final class ChangeQueue: Sendable {
                 return replies[0]
             } catch {
                 // If the batch timed out without writing anything, retry the updates whose own deadlines have not passed.
-                let now = ClusterClock.monotonicNanoseconds, code = (error as? PeerCacheError)?.code
+                let now = ClusterClock.monotonicNanoseconds
+                let code = (error as? PeerCacheError)?.code
                 let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
                 let failed = mayRetry ? followers.prefix { $0.deadline <= now } : followers[...]
-                for follower in failed { follower.continuation.resume(returning: .done(.failure(error))) }
+                for follower in failed {
+                    follower.continuation.resume(returning: .done(.failure(error)))
+                }
                 followers.removeFirst(failed.count)
                 throw error
             }
@@ -86,7 +99,8 @@ final class ChangeQueue: Sendable {
     /// Makes the next waiting caller the leader of a new batch. `unfinished` holds the updates that the previous batch did not complete.
     private func promoteNextLeader(_ lane: QueueKey, _ unfinished: [PendingChange]) {
         let next = waiting.withLock { waiting in
-            let all = unfinished + (waiting[lane] ?? []), next = Array(all.prefix(Self.batchSizeMax))
+            let all = unfinished + (waiting[lane] ?? [])
+            let next = Array(all.prefix(Self.batchSizeMax))
             waiting[lane] = next.isEmpty ? nil : Array(all.dropFirst(next.count))
             return next
         }

@@ -16,7 +16,9 @@ enum CollectionType: String, CaseIterable {
     private var marker: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
 
     /// A quick check for the marker. If it returns false, the value is definitely a string.
-    static func mayBeCollection(_ value: UnsafeRawBufferPointer) -> Bool { value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF }
+    static func mayBeCollection(_ value: UnsafeRawBufferPointer) -> Bool {
+        value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF
+    }
 
     /// Reads the type from the marker, or returns nil if the value is a string.
     init?(of value: ByteBuffer) {
@@ -27,7 +29,9 @@ enum CollectionType: String, CaseIterable {
     }
 
     /// Returns the type name that `TYPE` reports for the value.
-    static func type(of value: ByteBuffer) -> String { CollectionType(of: value).map { "\($0)" } ?? "string" }
+    static func type(of value: ByteBuffer) -> String {
+        CollectionType(of: value).map { "\($0)" } ?? "string"
+    }
 
     /// Decodes the elements of a collection. A missing value has no elements.
     func elements(of value: ByteBuffer?) throws(CommandError) -> [ByteBuffer] {

@@ -25,13 +25,16 @@ struct ExpiryPolicy: Sendable {
 
     init(defaultTTL: Duration?) {
         self.defaultTTL = defaultTTL
-        let ttl = defaultTTL ?? .zero, gap: Duration = max(ttl / 10, .milliseconds(128))
+        let ttl = defaultTTL ?? .zero
+        let gap: Duration = max(ttl / 10, .milliseconds(128))
         defaultPadding = ttl > .zero ? Self.tick + min(gap, .milliseconds(400)) : .zero
     }
 
     /// Returns the TTL and tags to store for a client's expiry. Pass nil to use the default TTL.
     func stored(_ ttl: Duration?) -> (ttl: Duration?, tags: ValueTags) {
-        guard let ttl else { return (defaultTTL.map { $0 + defaultPadding }, .empty) }
+        guard let ttl else {
+            return (defaultTTL.map { $0 + defaultPadding }, .empty)
+        }
         return (ttl + Self.tick, resemblesDefault(ttl + Self.tick) ? Self.explicitTag : .empty)
     }
 
@@ -54,15 +57,22 @@ struct ExpiryPolicy: Sendable {
     /// - Parameter hasDefaultTTL: Whether that entry has the default TTL, according to ``value(_:readAt:)``.
     func change(_ change: KeyChange, of entry: ByteCache.Entry?, hasDefaultTTL: Bool) -> ByteCache.Change {
         switch change {
-        case .keep: return .keep
-        case .remove: return .remove
-        case .persist(let value): return .store(value, ttl: nil)
+        case .keep:
+            return .keep
+        case .remove:
+            return .remove
+        case .persist(let value):
+            return .store(value, ttl: nil)
         case .store(let value, let ttl):
             let (ttl, tags) = stored(ttl)
             return .store(value, ttl: ttl, tags: tags)
         case .replace(let value):
-            if hasDefaultTTL { return .store(value, ttl: stored(nil).ttl) }
-            guard defaultTTL != nil, let entry, let remaining = entry.ttl else { return .replace(value) }
+            if hasDefaultTTL {
+                return .store(value, ttl: stored(nil).ttl)
+            }
+            guard defaultTTL != nil, let entry, let remaining = entry.ttl else {
+                return .replace(value)
+            }
             // Rewriting the value makes its lifetime equal to the remaining TTL, because a lifetime counts from the last write. If the new
             // lifetime could be mistaken for the default TTL, tag the value as explicit. Otherwise remove that tag.
             if resemblesDefault(remaining) {

@@ -26,7 +26,9 @@ struct HashValue: Sendable {
     /// Builds the name index. Call this before looking up many fields.
     mutating func buildIndex() {
         guard indexByName.isEmpty else { return }
-        for (position, field) in fields.enumerated() { indexByName[field.name] = position }
+        for (position, field) in fields.enumerated() {
+            indexByName[field.name] = position
+        }
     }
 
     /// Sets a field and returns whether it is new.
@@ -43,9 +45,14 @@ struct HashValue: Sendable {
     }
 
     mutating func remove(_ names: Set<ByteBuffer>) -> Int {
-        let rest = fields.filter { !names.contains($0.name) }, removed = fields.count - rest.count
-        if removed == 0 { return 0 }
-        (fields, indexByName, isChanged) = (rest, [:], true)
+        let rest = fields.filter { !names.contains($0.name) }
+        let removed = fields.count - rest.count
+        if removed == 0 {
+            return 0
+        }
+        fields = rest
+        indexByName = [:]
+        isChanged = true
         return removed
     }
 }

@@ -19,8 +19,13 @@ struct KeyState {
     private var isPersistent: Bool
 
     init(_ stored: StoredValue?, _ limits: ServerLimits = .init()) {
-        (value, ttl, stamp, keepsExpiry, self.limits) = (stored?.value, stored?.ttl, stored?.stamp, stored != nil, limits)
-        (hasDefaultTTL, isPersistent) = (stored?.hasDefaultTTL ?? false, stored != nil && stored?.ttl == nil)
+        value = stored?.value
+        ttl = stored?.ttl
+        stamp = stored?.stamp
+        keepsExpiry = stored != nil
+        self.limits = limits
+        hasDefaultTTL = stored?.hasDefaultTTL ?? false
+        isPersistent = stored != nil && stored?.ttl == nil
     }
 
     var exists: Bool { value != nil }
@@ -37,24 +42,37 @@ struct KeyState {
     /// Returns the value as a string, or throws `WRONGTYPE` if the key holds a collection.
     func string() throws(CommandError) -> ByteBuffer? {
         guard let value else { return nil }
-        if CollectionType(of: value) != nil { throw .wrongType }
+        if CollectionType(of: value) != nil {
+            throw .wrongType
+        }
         return value
     }
 
     mutating func store(_ value: ByteBuffer, ttl: Duration?) {
         // Cap the TTL so that commands can add the current time to it without overflowing.
         let ttl = ttl.map { min($0, .milliseconds(Int64.max / 2)) }
-        if let ttl, ttl <= .zero { return remove() }
-        (self.value, self.ttl, isChanged, keepsExpiry) = (value, ttl, true, false)
-        (hasDefaultTTL, isPersistent) = (false, false)
+        if let ttl, ttl <= .zero {
+            return remove()
+        }
+        self.value = value
+        self.ttl = ttl
+        isChanged = true
+        keepsExpiry = false
+        hasDefaultTTL = false
+        isPersistent = false
     }
 
     /// Replaces the value and keeps the expiry.
-    mutating func replace(_ value: ByteBuffer) { (self.value, isChanged) = (value, true) }
+    mutating func replace(_ value: ByteBuffer) {
+        self.value = value
+        isChanged = true
+    }
 
     /// Like ``replace(_:)``, but for a collection. An oversized list, set or sorted set throws an error and keeps its old elements.
     mutating func replace(_ value: ByteBuffer, _ kind: CollectionType) throws(CommandError) {
-        if kind.keepsElementsOnOverflow, value.readableBytes > limits.valueBytesMax { throw tooLong(value.readableBytes) }
+        if kind.keepsElementsOnOverflow, value.readableBytes > limits.valueBytesMax {
+            throw tooLong(value.readableBytes)
+        }
         replace(value)
     }
 
@@ -62,7 +80,11 @@ struct KeyState {
         CommandError("ERR the value would be \(count) bytes; \(limits.valueLimitMessage)")
     }
 
-    mutating func expire(after ttl: Duration) { if let value { store(value, ttl: ttl) } }
+    mutating func expire(after ttl: Duration) {
+        if let value {
+            store(value, ttl: ttl)
+        }
+    }
 
     /// Removes the expiry, including the database's default.
     mutating func persist() {
@@ -74,15 +96,21 @@ struct KeyState {
     /// Copies the value and expiry of another key. Returns an error and changes nothing if the value is too large for this key's owner.
     mutating func copy(from source: KeyState) -> CommandError? {
         guard let value = source.value else { return nil }
-        guard value.readableBytes <= limits.valueBytesMax else { return tooLong(value.readableBytes) }
+        guard value.readableBytes <= limits.valueBytesMax else {
+            return tooLong(value.readableBytes)
+        }
         store(value, ttl: source.explicitTTL)
         isPersistent = source.isPersistent
         return nil
     }
 
     mutating func remove() {
-        (value, ttl, isChanged, keepsExpiry) = (nil, nil, true, false)
-        (hasDefaultTTL, isPersistent) = (false, false)
+        value = nil
+        ttl = nil
+        isChanged = true
+        keepsExpiry = false
+        hasDefaultTTL = false
+        isPersistent = false
     }
 
     /// If the new value is too large, removes the key and throws. Without the removal, a client that ignores the error would keep reading
@@ -111,27 +139,39 @@ enum KeyOperation: Sendable {
 
     var isRead: Bool {
         switch self {
-        case .text, .read, .readTTL: true
-        case .store, .remove, .change: false
+        case .text, .read, .readTTL:
+            true
+        case .store, .remove, .change:
+            false
         }
     }
 
     var readsValueOnly: Bool { isRead && needsValue }
 
-    var isPlainWrite: Bool { if case .store = self { true } else { false } }
+    var isPlainWrite: Bool {
+        if case .store = self {
+            true
+        } else {
+            false
+        }
+    }
 
     var needsValue: Bool {
         switch self {
-        case .text, .read, .change: true
-        case .readTTL, .store, .remove: false
+        case .text, .read, .change:
+            true
+        case .readTTL, .store, .remove:
+            false
         }
     }
 
     func run(_ state: inout KeyState) -> Reply {
         do throws(CommandError) {
             switch self {
-            case .text: return .value(try state.string())
-            case .read(let body), .readTTL(let body): return try body(state)
+            case .text:
+                return .value(try state.string())
+            case .read(let body), .readTTL(let body):
+                return try body(state)
             case .store(let value, let ttl):
                 state.store(value, ttl: ttl)
                 state.isOverwritten = true
@@ -147,7 +187,9 @@ enum KeyOperation: Sendable {
                 try state.checkLength()
                 return reply
             }
-        } catch { return .error(error.text) }
+        } catch {
+            return .error(error.text)
+        }
     }
 }
 
@@ -172,9 +214,14 @@ struct KeyPlan: Sendable {
     var steps: [KeyStep]
     var combination = Combination.single
 
-    init(_ steps: [KeyStep], _ combination: Combination) { (self.steps, self.combination) = (steps, combination) }
+    init(_ steps: [KeyStep], _ combination: Combination) {
+        self.steps = steps
+        self.combination = combination
+    }
 
-    init(_ key: [UInt8], _ operation: KeyOperation) { steps = [KeyStep(key: key, operation: operation)] }
+    init(_ key: [UInt8], _ operation: KeyOperation) {
+        steps = [KeyStep(key: key, operation: operation)]
+    }
 
     static func read(_ key: [UInt8], _ body: @escaping @Sendable (KeyState) throws(CommandError) -> Reply) -> KeyPlan {
         KeyPlan(key, .read(body))
@@ -188,13 +235,26 @@ struct KeyPlan: Sendable {
 
     func combine(_ replies: [Reply]) -> Reply {
         switch combination {
-        case .single: return (replies.first ?? .null).limited
+        case .single:
+            return (replies.first ?? .null).limited
         // If a step failed, reply with just that error, because clients would mistake an error inside a list for a value.
-        case .list: return replies.first(where: \.isError) ?? Reply.list(replies).limited
-        case .ok: return replies.first(where: \.isError) ?? .ok
+        case .list:
+            return replies.first(where: \.isError) ?? Reply.list(replies).limited
+        case .ok:
+            return replies.first(where: \.isError) ?? .ok
         case .sum:
-            if let error = replies.first(where: \.isError) { return error }
-            return .integer(replies.reduce(0) { sum, reply in if case .integer(let number) = reply { sum + number } else { sum } })
+            if let error = replies.first(where: \.isError) {
+                return error
+            }
+            return .integer(
+                replies.reduce(0) { sum, reply in
+                    if case .integer(let number) = reply {
+                        sum + number
+                    } else {
+                        sum
+                    }
+                }
+            )
         }
     }
 }

@@ -26,7 +26,9 @@ struct KeyRunner: Sendable {
     private static let readBatchSizeMax = 1024
     private static let syncCollectionBytesMax = 4 << 10
 
-    private func state(_ stored: StoredValue?) -> KeyState { KeyState(stored, limits) }
+    private func state(_ stored: StoredValue?) -> KeyState {
+        KeyState(stored, limits)
+    }
 
     /// Runs a read-only step on a value that has already been fetched. A nil value means that the key is missing.
     private func reply(to step: KeyStep, value: ByteBuffer?) -> Reply {
@@ -42,10 +44,14 @@ struct KeyRunner: Sendable {
         var isText = true
         let isPresent = store.getNow(plan.steps[0].key) { value in
             isText = !CollectionType.mayBeCollection(value)
-            if isText { output.write(value) }
+            if isText {
+                output.write(value)
+            }
         }
         guard let isPresent, isText else { return false }
-        if !isPresent { output.writeNull(version) }
+        if !isPresent {
+            output.writeNull(version)
+        }
         return true
     }
 
@@ -53,12 +59,16 @@ struct KeyRunner: Sendable {
     func runNow(_ plan: KeyPlan, _ progress: inout Progress) -> Reply? {
         if plan.steps.count == 1, case .single = plan.combination {
             // Most commands take this path, which avoids allocating the array of replies.
-            if let reply = replyForOversizedKey(of: plan.steps[0]) ?? runNow(plan.steps[0]) { return reply.limited }
+            if let reply = replyForOversizedKey(of: plan.steps[0]) ?? runNow(plan.steps[0]) {
+                return reply.limited
+            }
             progress.replies = [nil]
             return nil
         }
         progress.replies = [Reply?](repeating: nil, count: plan.steps.count)
-        if plan.steps.count > 1 { progress.startStamp = store.now }
+        if plan.steps.count > 1 {
+            progress.startStamp = store.now
+        }
         guard runNow(plan.steps, &progress.replies),
             plan.steps.count == 1 || store.areUnchangedNow(keys(of: plan), since: progress.startStamp)
         else { return nil }
@@ -66,7 +76,9 @@ struct KeyRunner: Sendable {
     }
 
     /// Returns the plan's keys, except those that are too long to exist.
-    private func keys(of plan: KeyPlan) -> [[UInt8]] { plan.steps.map(\.key).filter { $0.count <= limits.keyBytesMax } }
+    private func keys(of plan: KeyPlan) -> [[UInt8]] {
+        plan.steps.map(\.key).filter { $0.count <= limits.keyBytesMax }
+    }
 
     /// Runs steps until one of them cannot complete synchronously. Returns whether all steps completed.
     private func runNow(_ steps: [KeyStep], _ replies: inout [Reply?]) -> Bool {
@@ -74,20 +86,27 @@ struct KeyRunner: Sendable {
         for (index, step) in steps.enumerated() {
             guard let reply = replyForOversizedKey(of: step) ?? runNow(step) else { return false }
             replies[index] = reply
-            if case .bytes(let value) = reply { bytes += value.readableBytes }
-            if bytes > limits.replyBytesMax { return false }
+            if case .bytes(let value) = reply {
+                bytes += value.readableBytes
+            }
+            if bytes > limits.replyBytesMax {
+                return false
+            }
         }
         return true
     }
 
     private func runNow(_ step: KeyStep) -> Reply? {
         switch step.operation {
-        case .store(let value, let ttl) where ttl.map({ $0 > .zero }) ?? true: return store.setNow(step.key, value, ttl: ttl) ? .ok : nil
+        case .store(let value, let ttl) where ttl.map({ $0 > .zero }) ?? true:
+            return store.setNow(step.key, value, ttl: ttl) ? .ok : nil
         case .text, .read:
             var value: ByteBuffer?
             guard store.getNow(step.key, { value = ByteBuffer(bytes: $0) }) != nil else { return nil }
             // Decoding a large collection would hold up the event loop.
-            if let value, value.readableBytes > Self.syncCollectionBytesMax, CollectionType(of: value) != nil { return nil }
+            if let value, value.readableBytes > Self.syncCollectionBytesMax, CollectionType(of: value) != nil {
+                return nil
+            }
             return reply(to: step, value: value)
         case .store, .remove, .change, .readTTL:
             do {
@@ -96,7 +115,9 @@ struct KeyRunner: Sendable {
                     let reply = step.operation.run(&state)
                     return (state.change, reply)
                 }
-            } catch { return .error(CommandError(error).text) }
+            } catch {
+                return .error(CommandError(error).text)
+            }
         }
     }
 
@@ -104,7 +125,9 @@ struct KeyRunner: Sendable {
 
     /// Finishes a single-key or read-only command.
     func run(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
-        guard plan.steps.count > 1 else { return plan.combine(await run(plan.steps, progress.replies)) }
+        guard plan.steps.count > 1 else {
+            return plan.combine(await run(plan.steps, progress.replies))
+        }
         return await store.withReadDeadline(keyCount: plan.steps.count) { await readSnapshot(plan, progress) }
     }
 
@@ -112,7 +135,8 @@ struct KeyRunner: Sendable {
     /// keys are locked and read again. A strict cache always needs the locks, and uses the first read only to load missing keys.
     private func readSnapshot(_ plan: KeyPlan, _ progress: Progress) async -> Reply {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
-        let start = ClusterClock.monotonicNanoseconds, unansweredReads = store.failedReads
+        let start = ClusterClock.monotonicNanoseconds
+        let unansweredReads = store.failedReads
         let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
         let reply = plan.combine(replies)
         // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
@@ -127,13 +151,16 @@ struct KeyRunner: Sendable {
             }
             guard let locks else { return reply }
             locks.release(except: [])
-            if skipsUnlockedRead { locks.countReads() }
+            if skipsUnlockedRead {
+                locks.countReads()
+            }
             return plan.combine(
                 zip(plan.steps, replies).map { step, unlockedReply in
                     var state = state(locks[step.key].stored)
                     // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
                     return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
-                })
+                }
+            )
         } catch {
             return errorReplyOrMiss(error) ?? plan.combine(plan.steps.map { self.reply(to: $0, value: nil) })
         }
@@ -141,8 +168,14 @@ struct KeyRunner: Sendable {
 
     /// Runs a command whose keys cannot be locked. Each key changes atomically, but independently of the others.
     func runWithoutLocks(_ plan: KeyPlan) async -> Reply {
-        guard let values = values(plan) else { return plan.combine(await run(plan.steps)) }
-        do { try await store.setMany(values) } catch { return .error(CommandError(error).text) }
+        guard let values = values(plan) else {
+            return plan.combine(await run(plan.steps))
+        }
+        do {
+            try await store.setMany(values)
+        } catch {
+            return .error(CommandError(error).text)
+        }
         return .ok
     }
 
@@ -160,7 +193,9 @@ struct KeyRunner: Sendable {
     /// Runs the steps that have no reply yet and returns the replies of all steps.
     func run(_ steps: [KeyStep], _ replies: [Reply?]? = nil) async -> [Reply] {
         var replies = replies ?? [Reply?](repeating: nil, count: steps.count)
-        for (index, step) in steps.enumerated() where replies[index] == nil { replies[index] = replyForOversizedKey(of: step) }
+        for (index, step) in steps.enumerated() where replies[index] == nil {
+            replies[index] = replyForOversizedKey(of: step)
+        }
         let pending = steps.indices.filter { replies[$0] == nil }
         if pending.count == 1 {
             replies[pending[0]] = await run([steps[pending[0]]], of: steps[pending[0]].key).first
@@ -175,46 +210,68 @@ struct KeyRunner: Sendable {
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
         switch batch.kind {
-        case _ where steps.count == 1: return await runEach(steps)
+        case _ where steps.count == 1:
+            return await runEach(steps)
         case .store(let ttl):
             let values = steps.map { step in
-                if case .store(let value, _) = step.operation { (step.key, value) } else { (step.key, ByteBuffer()) }
+                if case .store(let value, _) = step.operation {
+                    (step.key, value)
+                } else {
+                    (step.key, ByteBuffer())
+                }
             }
             return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
         // If there is a loader, do not batch. A failed batch is retried key by key, which would run the failing load a second time.
-        case .read where store.hasLoader: return await runEach(steps)
-        case .read: return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
+        case .read where store.hasLoader:
+            return await runEach(steps)
+        case .read:
+            return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
         }
     }
 
     private func readBatch(_ steps: [KeyStep]) async -> [Reply] {
         // If the batch fails, read each key separately so that one failing key does not affect the others.
-        guard let values = try? await store.getMany(steps.map(\.key)) else { return await runEach(steps) }
+        guard let values = try? await store.getMany(steps.map(\.key)) else {
+            return await runEach(steps)
+        }
         return zip(steps, values).map { reply(to: $0, value: $1).limited }
     }
 
     private func runEach(_ steps: [KeyStep]) async -> [Reply] {
         await withTaskGroup(of: (Int, Reply?).self) { tasks in
-            for (index, step) in steps.enumerated() { tasks.addTask { (index, await run([step], of: step.key).first) } }
+            for (index, step) in steps.enumerated() {
+                tasks.addTask { (index, await run([step], of: step.key).first) }
+            }
             var replies = [Reply](repeating: .null, count: steps.count)
-            for await (index, reply) in tasks { replies[index] = (reply ?? .null).limited }
+            for await (index, reply) in tasks {
+                replies[index] = (reply ?? .null).limited
+            }
             return replies
         }
     }
 
     private func read(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var rest = pending[...], count = Self.initialReadBatchSize, bytes = 0
+        var rest = pending[...]
+        var count = Self.initialReadBatchSize
+        var bytes = 0
         while !rest.isEmpty {
             let batch = rest.prefix(count)
             rest = rest.dropFirst(count)
-            var values = [ByteBuffer?](repeating: nil, count: batch.count), failure: Reply?
-            do { values = try await store.getMany(batch.map { steps[$0].key }) } catch { failure = errorReplyOrMiss(error) }
+            var values = [ByteBuffer?](repeating: nil, count: batch.count)
+            var failure: Reply?
+            do {
+                values = try await store.getMany(batch.map { steps[$0].key })
+            } catch {
+                failure = errorReplyOrMiss(error)
+            }
             for (index, value) in zip(batch, values) {
                 replies[index] = failure ?? reply(to: steps[index], value: value)
                 bytes += replies[index]?.byteCount ?? 0
                 guard bytes <= limits.replyBytesMax else {
                     let error = Reply.error("ERR the values exceed \(limits.replyBytesMax) bytes in total. Request fewer keys at a time")
-                    for index in pending { replies[index] = error }
+                    for index in pending {
+                        replies[index] = error
+                    }
                     return
                 }
             }
@@ -224,7 +281,8 @@ struct KeyRunner: Sendable {
     }
 
     private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
-        var groupIndices: [[UInt8]: Int] = [:], groups: [[Int]] = []
+        var groupIndices: [[UInt8]: Int] = [:]
+        var groups: [[Int]] = []
         for index in pending {
             let groupIndex = groupIndices[steps[index].key, default: groups.count]
             if groupIndex == groups.count {
@@ -240,9 +298,13 @@ struct KeyRunner: Sendable {
                 guard let group = waiting.popFirst() else { return }
                 tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, totalBytes)) }
             }
-            for _ in 0..<Self.concurrentChangesMax { startNext() }
+            for _ in 0..<Self.concurrentChangesMax {
+                startNext()
+            }
             while let (group, results) = await tasks.next() {
-                for (index, reply) in zip(group, results) { replies[index] = reply }
+                for (index, reply) in zip(group, results) {
+                    replies[index] = reply
+                }
                 startNext()
             }
         }
@@ -258,8 +320,12 @@ struct KeyRunner: Sendable {
             }
             if steps.allSatisfy(\.operation.isRead) {
                 var stored: StoredValue?
-                do { stored = try await store.get(key) } catch {
-                    if let failure = errorReplyOrMiss(error) { return steps.map { _ in failure } }
+                do {
+                    stored = try await store.get(key)
+                } catch {
+                    if let failure = errorReplyOrMiss(error) {
+                        return steps.map { _ in failure }
+                    }
                 }
                 var state = state(stored)
                 return totalBytes.run(steps, &state, keyBytes)
@@ -305,7 +371,8 @@ private final class ReplyBytes: Sendable {
         sum.wrappingSubtract(keyBytes.exchange(0, ordering: .relaxed), ordering: .relaxed)
         var replies: [Reply] = []
         for step in steps {
-            let reply = step.operation.run(&state), count = reply.byteCount
+            let reply = step.operation.run(&state)
+            let count = reply.byteCount
             keyBytes.wrappingAdd(count, ordering: .relaxed)
             let isTooLong = sum.wrappingAdd(count, ordering: .relaxed).newValue > Reply.bytesMax
             replies.append(isTooLong ? .tooLong : reply)
@@ -322,14 +389,19 @@ extension CommandError {
     /// Converts a cache error to a Redis error. The code is `TRYAGAIN` if nothing has changed and a retry may succeed.
     init(_ error: any Error) {
         switch error {
-        case is LockedKeys.TooLarge: self.init("ERR the values exceed \(Reply.bytesMax) bytes in total. Use fewer keys at a time")
-        case is CancellationError: self.init("TRYAGAIN the server is stopping")
+        case is LockedKeys.TooLarge:
+            self.init("ERR the values exceed \(Reply.bytesMax) bytes in total. Use fewer keys at a time")
+        case is CancellationError:
+            self.init("TRYAGAIN the server is stopping")
         case let error as PeerCacheError:
             switch error.code {
-            case .overloaded, .quorumUnavailable, .peerUnreachable, .notRunning, .shuttingDown: self.init("TRYAGAIN \(error.message)")
-            default: self.init("ERR \(error.message)")
+            case .overloaded, .quorumUnavailable, .peerUnreachable, .notRunning, .shuttingDown:
+                self.init("TRYAGAIN \(error.message)")
+            default:
+                self.init("ERR \(error.message)")
             }
-        default: self.init("ERR \(error)")
+        default:
+            self.init("ERR \(error)")
         }
     }
 }

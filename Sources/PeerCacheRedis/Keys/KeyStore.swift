@@ -15,7 +15,8 @@ struct StoredValue: Sendable, Hashable {
 
 /// The write that a command applies to a key.
 enum KeyChange: Sendable, Hashable {
-    case keep, remove
+    case keep
+    case remove
     /// Stores a value. If `ttl` is nil, the database's default TTL applies.
     case store(ByteBuffer, ttl: Duration?)
     /// Stores a value that does not expire, even if the database has a default TTL.
@@ -25,8 +26,10 @@ enum KeyChange: Sendable, Hashable {
 
     var value: ByteBuffer? {
         switch self {
-        case .keep, .remove: nil
-        case .store(let value, _), .persist(let value), .replace(let value): value
+        case .keep, .remove:
+            nil
+        case .store(let value, _), .persist(let value), .replace(let value):
+            value
         }
     }
 }
@@ -123,7 +126,9 @@ extension KeyStore {
                 return (change, result)
             }
         } catch let error as PeerCacheError where error.code == .valueTooLarge {
-            if !keepsOnOverflow { try? await change(key) { _ in (.remove, ()) } }
+            if !keepsOnOverflow {
+                try? await change(key) { _ in (.remove, ()) }
+            }
             throw error
         }
     }

@@ -14,12 +14,18 @@ package struct Arguments: Sendable {
     package internal(set) var discardReason: DiscardReason?
 
     package enum DiscardReason: Sendable, Hashable {
-        case tooManyArguments, tooLong, inputBufferFull
+        case tooManyArguments
+        case tooLong
+        case inputBufferFull
     }
 
     package init() {}
 
-    package init(_ arguments: [[UInt8]]) { for argument in arguments { append(argument) } }
+    package init(_ arguments: [[UInt8]]) {
+        for argument in arguments {
+            append(argument)
+        }
+    }
 
     mutating func append(_ argument: some Collection<UInt8>) {
         ranges.append(ByteRange(start: bytes.readableBytes, count: argument.count))
@@ -34,20 +40,28 @@ package struct Arguments: Sendable {
 
     package var count: Int { ranges.count }
 
-    package func isDiscarded(_ index: Int) -> Bool { ranges[index].start < 0 }
+    package func isDiscarded(_ index: Int) -> Bool {
+        ranges[index].start < 0
+    }
 
     /// Returns the length of an argument, even if it was discarded.
-    package func byteCount(_ index: Int) -> Int { ranges[index].count }
+    package func byteCount(_ index: Int) -> Int {
+        ranges[index].count
+    }
 
     func withBytes<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         let range = ranges[index]
         return try bytes.withUnsafeReadableBytes { bytes in
-            guard range.start >= 0 else { return try body(UnsafeRawBufferPointer(start: nil, count: 0)) }
+            guard range.start >= 0 else {
+                return try body(UnsafeRawBufferPointer(start: nil, count: 0))
+            }
             return try body(UnsafeRawBufferPointer(rebasing: bytes[range.start..<range.start + range.count]))
         }
     }
 
-    package func array(_ index: Int) -> [UInt8] { withBytes(index) { Array($0) } }
+    package func array(_ index: Int) -> [UInt8] {
+        withBytes(index) { Array($0) }
+    }
 
     /// Returns an argument as a slice that shares storage with the input buffer.
     func buffer(_ index: Int) -> ByteBuffer {
@@ -56,25 +70,34 @@ package struct Arguments: Sendable {
         return bytes.getSlice(at: bytes.readerIndex + range.start, length: range.count) ?? ByteBuffer()
     }
 
-    func text(_ index: Int) -> String { withBytes(index) { String(decoding: $0, as: UTF8.self) } }
+    func text(_ index: Int) -> String {
+        withBytes(index) { String(decoding: $0, as: UTF8.self) }
+    }
 
     /// Returns whether an argument equals `word`, ignoring case. `word` must be uppercase.
     func has(_ word: StaticString, at index: Int) -> Bool {
         withBytes(index) { bytes in
             guard bytes.count == word.utf8CodeUnitCount else { return false }
-            for (offset, byte) in bytes.enumerated() where Self.uppercased(byte) != word.utf8Start[offset] { return false }
+            for (offset, byte) in bytes.enumerated() where Self.uppercased(byte) != word.utf8Start[offset] {
+                return false
+            }
             return true
         }
     }
 
-    static func uppercased(_ byte: UInt8) -> UInt8 { 0x61...0x7A ~= byte ? byte & 0xDF : byte }
+    static func uppercased(_ byte: UInt8) -> UInt8 {
+        0x61...0x7A ~= byte ? byte & 0xDF : byte
+    }
 
     /// Parses an argument as an integer. Like Redis, this rejects a plus sign, spaces and leading zeros.
-    func integer(_ index: Int) -> Int64? { withBytes(index) { Self.integer($0) } }
+    func integer(_ index: Int) -> Int64? {
+        withBytes(index) { Self.integer($0) }
+    }
 
     static func integer(_ bytes: UnsafeRawBufferPointer) -> Int64? {
         guard 1...20 ~= bytes.count else { return nil }
-        let isNegative = bytes[0] == UInt8(ascii: "-"), digits = bytes.dropFirst(isNegative ? 1 : 0)
+        let isNegative = bytes[0] == UInt8(ascii: "-")
+        let digits = bytes.dropFirst(isNegative ? 1 : 0)
         guard let first = digits.first, first != UInt8(ascii: "0") || bytes.count == 1 else { return nil }
         var number: Int64 = 0
         for byte in digits {
@@ -82,7 +105,9 @@ package struct Arguments: Sendable {
             let (product, productOverflows) = number.multipliedReportingOverflow(by: 10)
             let digit = Int64(byte - 0x30)
             let (sum, sumOverflows) = isNegative ? product.subtractingReportingOverflow(digit) : product.addingReportingOverflow(digit)
-            if productOverflows || sumOverflows { return nil }
+            if productOverflows || sumOverflows {
+                return nil
+            }
             number = sum
         }
         return number

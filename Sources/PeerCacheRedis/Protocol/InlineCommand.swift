@@ -2,9 +2,12 @@
 enum InlineCommand {
     /// Splits a line into words. Returns nil if a quote is not closed, or if a closing quote is followed by anything but whitespace.
     static func split(_ line: [UInt8]) -> [[UInt8]]? {
-        var words: [[UInt8]] = [], index = 0
+        var words: [[UInt8]] = []
+        var index = 0
         while true {
-            while index < line.count, isSpace(line[index]) { index += 1 }
+            while index < line.count, isSpace(line[index]) {
+                index += 1
+            }
             guard index < line.count else { return words }
             var word: [UInt8] = []
             while index < line.count, !isSpace(line[index]) {
@@ -15,20 +18,26 @@ enum InlineCommand {
                     continue
                 }
                 guard parseQuoted(line, &index, by: byte, into: &word) else { return nil }
-                if index < line.count, !isSpace(line[index]) { return nil }
+                if index < line.count, !isSpace(line[index]) {
+                    return nil
+                }
             }
             words.append(word)
         }
     }
 
-    private static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || 0x09...0x0D ~= byte || byte == 0 }
+    private static func isSpace(_ byte: UInt8) -> Bool {
+        byte == 0x20 || 0x09...0x0D ~= byte || byte == 0
+    }
 
     /// Appends the contents of a quoted string to `word`. Returns false if the closing quote is missing.
     private static func parseQuoted(_ line: [UInt8], _ index: inout Int, by quote: UInt8, into word: inout [UInt8]) -> Bool {
         while index < line.count {
             let byte = line[index]
             index += 1
-            if byte == quote { return true }
+            if byte == quote {
+                return true
+            }
             guard byte == UInt8(ascii: "\\"), index < line.count else {
                 word.append(byte)
                 continue
@@ -36,7 +45,9 @@ enum InlineCommand {
             let next = line[index]
             if quote == UInt8(ascii: "'") {
                 // Within single quotes, only the quote itself can be escaped.
-                if next == quote { index += 1 }
+                if next == quote {
+                    index += 1
+                }
                 word.append(next == quote ? next : byte)
                 continue
             }
@@ -47,16 +58,24 @@ enum InlineCommand {
                 continue
             }
             switch next {
-            case UInt8(ascii: "n"): word.append(0x0A)
-            case UInt8(ascii: "r"): word.append(0x0D)
-            case UInt8(ascii: "t"): word.append(0x09)
-            case UInt8(ascii: "b"): word.append(0x08)
-            case UInt8(ascii: "a"): word.append(0x07)
-            default: word.append(next)
+            case UInt8(ascii: "n"):
+                word.append(0x0A)
+            case UInt8(ascii: "r"):
+                word.append(0x0D)
+            case UInt8(ascii: "t"):
+                word.append(0x09)
+            case UInt8(ascii: "b"):
+                word.append(0x08)
+            case UInt8(ascii: "a"):
+                word.append(0x07)
+            default:
+                word.append(next)
             }
         }
         return false
     }
 
-    private static func hexDigit(_ byte: UInt8) -> UInt8? { Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) } }
+    private static func hexDigit(_ byte: UInt8) -> UInt8? {
+        Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) }
+    }
 }

@@ -26,11 +26,25 @@ package enum Reply: Sendable, Hashable {
     static let ok = Reply.status("OK")
     static let emptyList = Reply.list([])
 
-    static func string(_ text: String) -> Reply { .bytes(ByteBuffer(string: text)) }
-    static func value(_ bytes: ByteBuffer?) -> Reply { bytes.map { .bytes($0) } ?? .null }
-    static func bool(_ isTrue: Bool) -> Reply { .integer(isTrue ? 1 : 0) }
+    static func string(_ text: String) -> Reply {
+        .bytes(ByteBuffer(string: text))
+    }
 
-    var isError: Bool { if case .error = self { true } else { false } }
+    static func value(_ bytes: ByteBuffer?) -> Reply {
+        bytes.map { .bytes($0) } ?? .null
+    }
+
+    static func bool(_ isTrue: Bool) -> Reply {
+        .integer(isTrue ? 1 : 0)
+    }
+
+    var isError: Bool {
+        if case .error = self {
+            true
+        } else {
+            false
+        }
+    }
 }
 
 /// An error that a command throws, and that the client receives as an error reply.
@@ -38,7 +52,9 @@ struct CommandError: Error, Hashable {
     /// The message, whose first word is the error code.
     var text: String
 
-    init(_ text: String) { self.text = text }
+    init(_ text: String) {
+        self.text = text
+    }
 
     static func wrongCount(_ command: String) -> CommandError {
         CommandError("ERR wrong number of arguments for '\(command.lowercased())' command")

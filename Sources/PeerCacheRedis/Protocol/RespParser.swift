@@ -22,7 +22,9 @@ package struct RespParser: Sendable {
         /// The limits for unauthenticated clients, which leave just enough room for `AUTH` and `HELLO`.
         static var unauthenticated: Limits {
             var limits = Limits()
-            (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (10, 16 << 10, 64 << 10)
+            limits.argumentsMax = 10
+            limits.argumentBytesMax = 16 << 10
+            limits.commandBytesMax = 64 << 10
             limits.disconnectsOnViolation = true
             return limits
         }
@@ -51,9 +53,17 @@ package struct RespParser: Sendable {
     /// The number of bytes that have been parsed so far in the current command, counted from the reader index.
     private var position = 0
 
-    package init(limits: Limits = .init()) { self.limits = limits }
+    package init(limits: Limits = .init()) {
+        self.limits = limits
+    }
 
-    package var isWithinCommand: Bool { if case .start = state { false } else { true } }
+    package var isWithinCommand: Bool {
+        if case .start = state {
+            false
+        } else {
+            true
+        }
+    }
 
     /// Consumes the next command from the input and stores it in ``command``. Returns false if more input is needed.
     package mutating func next(_ input: inout ByteBuffer) throws(ProtocolError) -> Bool {
@@ -61,12 +71,17 @@ package struct RespParser: Sendable {
             switch state {
             case .start:
                 command.removeAll()
-                (position, commandBytes) = (0, 0)
+                position = 0
+                commandBytes = 0
                 guard let first = input.getInteger(at: input.readerIndex, as: UInt8.self) else { return false }
                 guard first == UInt8(ascii: "*") else {
                     guard let line = try line(&input) else { return false }
-                    guard let arguments = InlineCommand.split(line) else { throw ProtocolError(reason: "unbalanced quotes in request") }
-                    if arguments.isEmpty { continue }
+                    guard let arguments = InlineCommand.split(line) else {
+                        throw ProtocolError(reason: "unbalanced quotes in request")
+                    }
+                    if arguments.isEmpty {
+                        continue
+                    }
                     command = Arguments(arguments)
                     return true
                 }
@@ -76,7 +91,9 @@ package struct RespParser: Sendable {
                     continue
                 }
                 argumentsLeft = count
-                if count > limits.argumentsMax { try drop(&input, .tooManyArguments) }
+                if count > limits.argumentsMax {
+                    try drop(&input, .tooManyArguments)
+                }
                 state = .length
             case .length:
                 guard argumentsLeft > 0 else {
@@ -89,15 +106,21 @@ package struct RespParser: Sendable {
                     throw ProtocolError(reason: "expected '$', got '\(shown)'")
                 }
                 guard let count = try number(input, "invalid bulk length") else { return false }
-                guard 0...Self.bulkBytesMax ~= count else { throw ProtocolError(reason: "invalid bulk length") }
+                guard 0...Self.bulkBytesMax ~= count else {
+                    throw ProtocolError(reason: "invalid bulk length")
+                }
                 argumentsLeft -= 1
                 // Discarded arguments count towards the limit too, because the last chunk of a discarded argument stays in the buffer.
                 commandBytes += min(count, limits.argumentBytesMax) + 8
-                if command.discardReason == nil, commandBytes > limits.commandBytesMax { try drop(&input, .tooLong) }
+                if command.discardReason == nil, commandBytes > limits.commandBytesMax {
+                    try drop(&input, .tooLong)
+                }
                 if command.discardReason != nil {
                     state = .skipped(left: count + 2)
                 } else if count > limits.argumentBytesMax {
-                    if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated bulk length") }
+                    if limits.disconnectsOnViolation {
+                        throw ProtocolError(reason: "unauthenticated bulk length")
+                    }
                     command.ranges.append(.init(start: -1, count: count))
                     state = .skipped(left: count + 2)
                 } else {
@@ -120,8 +143,12 @@ package struct RespParser: Sendable {
 
     /// Discards the command that is being received. The parser skips the rest of the command and then reports `problem`.
     package mutating func drop(_ input: inout ByteBuffer, _ problem: Arguments.DiscardReason) throws(ProtocolError) {
-        if limits.disconnectsOnViolation { throw ProtocolError(reason: "unauthenticated multibulk length") }
-        if case .argument(let count) = state { state = .skipped(left: count + 2) }
+        if limits.disconnectsOnViolation {
+            throw ProtocolError(reason: "unauthenticated multibulk length")
+        }
+        if case .argument(let count) = state {
+            state = .skipped(left: count + 2)
+        }
         command.ranges = []
         command.discardReason = problem
         input.moveReaderIndex(forwardBy: position)
@@ -131,7 +158,9 @@ package struct RespParser: Sendable {
     // MARK: Parsing steps
 
     private mutating func finish(_ input: inout ByteBuffer) {
-        if command.discardReason == nil { command.bytes = input.getSlice(at: input.readerIndex, length: position) ?? ByteBuffer() }
+        if command.discardReason == nil {
+            command.bytes = input.getSlice(at: input.readerIndex, length: position) ?? ByteBuffer()
+        }
         input.moveReaderIndex(forwardBy: position)
         state = .start
     }
@@ -149,16 +178,25 @@ package struct RespParser: Sendable {
             input.moveReaderIndex(forwardBy: position)
             position = 0
         }
-        if arrived < left { state = .skipped(left: left - arrived) }
+        if arrived < left {
+            state = .skipped(left: left - arrived)
+        }
         return arrived >= left
     }
 
     /// Parses the number that follows the type byte at `position` and advances past it. Returns nil if the line is incomplete.
     private mutating func number(_ input: ByteBuffer, _ failure: String) throws(ProtocolError) -> Int? {
-        enum Found { case number(Int, end: Int), incomplete, invalid }
+        enum Found {
+            case number(Int, end: Int)
+            case incomplete
+            case invalid
+        }
         let found: Found = input.withUnsafeReadableBytes { bytes in
-            var index = position + 1, number = 0, isNegative = false
-            let end = min(bytes.count, position + Self.headerBytesMax), first = index
+            var index = position + 1
+            var number = 0
+            var isNegative = false
+            let end = min(bytes.count, position + Self.headerBytesMax)
+            let first = index
             while index < end {
                 let byte = bytes[index]
                 if 0x30...0x39 ~= byte, number < 1 << 40 {
@@ -179,8 +217,10 @@ package struct RespParser: Sendable {
         case .number(let number, let end) where number < 1 << 31:
             position = end
             return number
-        case .incomplete: return nil
-        case .number, .invalid: throw ProtocolError(reason: failure)
+        case .incomplete:
+            return nil
+        case .number, .invalid:
+            throw ProtocolError(reason: failure)
         }
     }
 
@@ -188,12 +228,16 @@ package struct RespParser: Sendable {
     private func line(_ input: inout ByteBuffer) throws(ProtocolError) -> [UInt8]? {
         let searched = input.readableBytesView.prefix(Self.lineBytesMax + 1)
         guard let end = searched.firstIndex(of: 0x0A) else {
-            if searched.count > Self.lineBytesMax { throw ProtocolError(reason: "too big inline request") }
+            if searched.count > Self.lineBytesMax {
+                throw ProtocolError(reason: "too big inline request")
+            }
             return nil
         }
         var line = input.readBytes(length: end - input.readerIndex) ?? []
         input.moveReaderIndex(forwardBy: 1)
-        if line.last == 0x0D { line.removeLast() }
+        if line.last == 0x0D {
+            line.removeLast()
+        }
         return line
     }
 }

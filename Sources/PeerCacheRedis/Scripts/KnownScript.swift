@@ -8,8 +8,14 @@ struct KnownScript: Sendable {
     let operation: @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
 
     private init(
-        _ text: String, _ argumentsMin: Int, _ operation: @escaping @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
-    ) { (normalizedSource, self.argumentsMin, self.operation) = (Self.normalizedSource(of: Array(text.utf8)), argumentsMin, operation) }
+        _ text: String,
+        _ argumentsMin: Int,
+        _ operation: @escaping @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
+    ) {
+        normalizedSource = Self.normalizedSource(of: Array(text.utf8))
+        self.argumentsMin = argumentsMin
+        self.operation = operation
+    }
 
     /// No known script is longer than this, so longer scripts need not be normalized.
     private static let textBytesMax = 4096
@@ -23,17 +29,24 @@ struct KnownScript: Sendable {
     /// Normalizes a script so that differences in formatting do not prevent a match. This ignores case, whitespace, quote style and
     /// comments. It also treats `else return 0 end` the same as `end return 0`.
     static func normalizedSource(of text: [UInt8]) -> [UInt8] {
-        var result: [UInt8] = [], rest = text[...]
+        var result: [UInt8] = []
+        var rest = text[...]
         while let byte = rest.popFirst() {
             switch byte {
             case UInt8(ascii: "-") where rest.first == byte:
                 let isBlock = rest.dropFirst().starts(with: "[[".utf8)
                 while let next = rest.popFirst(), isBlock ? !(next == UInt8(ascii: "]") && rest.first == next) : next != 0x0A {}
-                if isBlock { _ = rest.popFirst() }
-            case 0x09...0x0D, 0x20, UInt8(ascii: ";"): break
-            case UInt8(ascii: "\""): result.append(UInt8(ascii: "'"))
-            case 0x41...0x5A: result.append(byte | 0x20)
-            default: result.append(byte)
+                if isBlock {
+                    _ = rest.popFirst()
+                }
+            case 0x09...0x0D, 0x20, UInt8(ascii: ";"):
+                break
+            case UInt8(ascii: "\""):
+                result.append(UInt8(ascii: "'"))
+            case 0x41...0x5A:
+                result.append(byte | 0x20)
+            default:
+                result.append(byte)
             }
         }
         let ending = Array("elsereturn0end".utf8)
@@ -44,11 +57,15 @@ struct KnownScript: Sendable {
         // The lock scripts of Laravel, Symfony, aiocache and many other libraries.
         KnownScript("if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end", 1, removeIfEqual),
         KnownScript(
-            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) else return 0 end", 2,
-            expireIfEqual(.milliseconds)),
+            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) else return 0 end",
+            2,
+            expireIfEqual(.milliseconds)
+        ),
         KnownScript(
-            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], ARGV[2]) else return 0 end", 2,
-            expireIfEqual(.seconds)),
+            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], ARGV[2]) else return 0 end",
+            2,
+            expireIfEqual(.seconds)
+        ),
         // Laravel's `add`.
         KnownScript("return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], ARGV[2], ARGV[1])", 2, addForSeconds),
         // The two variants of `incr` in django-redis. The first only increments existing keys.
@@ -56,7 +73,10 @@ struct KnownScript: Sendable {
             """
             local exists = redis.call('EXISTS', KEYS[1])
             if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end
-            """, 1, addIfPresent),
+            """,
+            1,
+            addIfPresent
+        ),
         KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
         // The lock scripts of redis-py: `release`, `extend` and `reacquire`. The last two also have a variant from older versions.
         KnownScript(lockScript("redis.call('del', KEYS[1])"), 1, removeIfEqual),
@@ -119,11 +139,16 @@ struct KnownScript: Sendable {
 
     /// Adds to a lock's remaining TTL, or replaces the TTL if the third argument is not 0.
     private static func extend(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let extra = try ttl(arguments[1], .milliseconds), replaces = arguments[2] != ByteBuffer(string: "0")
+        let extra = try ttl(arguments[1], .milliseconds)
+        let replaces = arguments[2] != ByteBuffer(string: "0")
         return ifEqual(arguments[0]) { state in
-            guard let remaining = state.ttl else { return .integer(0) }
+            guard let remaining = state.ttl else {
+                return .integer(0)
+            }
             let duration = replaces ? extra : remaining + extra
-            if duration > .zero { state.expire(after: duration) }
+            if duration > .zero {
+                state.expire(after: duration)
+            }
             return .integer(1)
         }
     }
@@ -131,18 +156,24 @@ struct KnownScript: Sendable {
     private static func reacquire(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let duration = try ttl(arguments[1], .milliseconds)
         return ifEqual(arguments[0]) { state in
-            if duration > .zero { state.expire(after: duration) }
+            if duration > .zero {
+                state.expire(after: duration)
+            }
             return .integer(1)
         }
     }
 
     private static func addForSeconds(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let duration = try ttl(arguments[1], .seconds)
-        guard duration > .zero else { throw CommandError("ERR invalid expire time in 'setex' command") }
+        guard duration > .zero else {
+            throw CommandError("ERR invalid expire time in 'setex' command")
+        }
         return .storeIfAbsent(arguments[0], ttl: duration, isNew: .ok, else: .null)
     }
 
-    private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation { .add(try arguments[0].parseInteger()) }
+    private static func add(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
+        .add(try arguments[0].parseInteger())
+    }
 
     private static func addIfPresent(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let add = KeyOperation.add(try arguments[0].parseInteger())
@@ -151,12 +182,19 @@ struct KnownScript: Sendable {
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
-        let seconds = try arguments[2].parseInteger(), duration = try ttl(arguments[2], .seconds)
+        let seconds = try arguments[2].parseInteger()
+        let duration = try ttl(arguments[2], .seconds)
         let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
-            for (name, value) in fields { _ = hash.set(name, value) }
-            if seconds == -1 { state.replace(hash.bytes) } else { state.store(hash.bytes, ttl: duration) }
+            for (name, value) in fields {
+                _ = hash.set(name, value)
+            }
+            if seconds == -1 {
+                state.replace(hash.bytes)
+            } else {
+                state.store(hash.bytes, ttl: duration)
+            }
             return .integer(1)
         }
     }

@@ -21,14 +21,19 @@ final class LuaStates: Sendable {
             self.engine = engine
         }
 
-        deinit { peercache_script_engine_free(engine) }
+        deinit {
+            peercache_script_engine_free(engine)
+        }
     }
+
     private let idle = Lock<[State]>([])
 
     private final class CommandCallback {
         let body: (Arguments) -> Reply?
 
-        init(_ body: @escaping (Arguments) -> Reply?) { self.body = body }
+        init(_ body: @escaping (Arguments) -> Reply?) {
+            self.body = body
+        }
     }
 
     enum Outcome {
@@ -45,25 +50,38 @@ final class LuaStates: Sendable {
     /// the client gets the error when it calls `EVALSHA`.
     func compilationError(in script: Script) -> String? {
         let outcome = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
-        if case .failed(let text) = outcome { return text }
+        if case .failed(let text) = outcome {
+            return text
+        }
         return nil
     }
 
     /// Runs a script. `commands` executes each `redis.call`, and stops the script by returning nil.
     func run(
-        _ script: Script, keys: [[UInt8]], arguments: [ByteBuffer], within time: Duration, onlyCompiles: Bool = false,
+        _ script: Script,
+        keys: [[UInt8]],
+        arguments: [ByteBuffer],
+        within time: Duration,
+        onlyCompiles: Bool = false,
         _ commands: (Arguments) -> Reply?
     ) -> Outcome {
-        guard let state = idle.withLock({ $0.popLast() }) ?? State() else { return .failed("ERR not enough memory to run the script") }
+        guard let state = idle.withLock({ $0.popLast() }) ?? State() else {
+            return .failed("ERR not enough memory to run the script")
+        }
         defer {
             if peercache_script_engine_bytes(state.engine) <= Self.pooledBytesMax {
-                idle.withLock { if $0.count < Self.idleMax { $0.append(state) } }
+                idle.withLock {
+                    if $0.count < Self.idleMax {
+                        $0.append(state)
+                    }
+                }
             }
         }
         var reply = peercache_reply()
         defer { peercache_reply_free(&reply) }
         // Copy the script, keys and arguments into one buffer, and pass pointers into that buffer to the C code.
-        var bytes = script.text, endOffsets = [bytes.count]
+        var bytes = script.text
+        var endOffsets = [bytes.count]
         for key in keys {
             bytes += key
             endOffsets.append(bytes.count)
@@ -84,9 +102,12 @@ final class LuaStates: Sendable {
                 return texts.withUnsafeBufferPointer { texts in
                     script.digest.withCString { digest in
                         var run = peercache_script_run()
-                        (run.digest, run.text) = (digest, texts[0])
-                        (run.keys, run.key_count) = (texts.baseAddress.map { $0 + 1 }, Int32(keys.count))
-                        (run.arguments, run.argument_count) = (texts.baseAddress.map { $0 + 1 + keys.count }, Int32(arguments.count))
+                        run.digest = digest
+                        run.text = texts[0]
+                        run.keys = texts.baseAddress.map { $0 + 1 }
+                        run.key_count = Int32(keys.count)
+                        run.arguments = texts.baseAddress.map { $0 + 1 + keys.count }
+                        run.argument_count = Int32(arguments.count)
                         run.deadline = ClusterClock.monotonicNanoseconds &+ time.nanosecondsSaturating
                         run.random_seed = .random(in: 0...UInt64.max)
                         run.only_compiles = onlyCompiles
@@ -103,25 +124,35 @@ final class LuaStates: Sendable {
         }
         let result = UnsafeRawBufferPointer(start: reply.bytes, count: reply.count)
         switch status {
-        case peercache_script_done: return .returned(onlyCompiles ? .null : Reply(scriptResult: result))
-        case peercache_script_failed: return .failed(String(decoding: result, as: UTF8.self))
-        case peercache_script_stopped: return .stopped
-        case peercache_script_out_of_memory: return .outOfMemory
-        default: return .timedOut
+        case peercache_script_done:
+            return .returned(onlyCompiles ? .null : Reply(scriptResult: result))
+        case peercache_script_failed:
+            return .failed(String(decoding: result, as: UTF8.self))
+        case peercache_script_stopped:
+            return .stopped
+        case peercache_script_out_of_memory:
+            return .outOfMemory
+        default:
+            return .timedOut
         }
     }
 
     private static func handleRequest(
-        _ request: peercache_script_request, _ texts: UnsafeBufferPointer<peercache_text>, _ commands: CommandCallback?,
+        _ request: peercache_script_request,
+        _ texts: UnsafeBufferPointer<peercache_text>,
+        _ commands: CommandCallback?,
         _ reply: UnsafeMutablePointer<peercache_reply>?
     ) -> Bool {
         if request == peercache_script_digest {
             let digest = Script.digest(
-                texts.first.map { UnsafeRawBufferPointer(start: $0.bytes, count: $0.count) } ?? .init(start: nil, count: 0))
+                texts.first.map { UnsafeRawBufferPointer(start: $0.bytes, count: $0.count) } ?? .init(start: nil, count: 0)
+            )
             return digest.withCString { peercache_reply_append(reply, $0, digest.utf8.count) }
         }
         var arguments = Arguments()
-        for text in texts { arguments.append(UnsafeRawBufferPointer(start: text.bytes, count: text.count)) }
+        for text in texts {
+            arguments.append(UnsafeRawBufferPointer(start: text.bytes, count: text.count))
+        }
         guard let answer = commands?.body(arguments) else { return false }
         var writer = ReplyWriter()
         writer.write(answer, .two)
@@ -144,14 +175,18 @@ extension Reply {
         bytes.moveReaderIndex(forwardBy: 2)
         let number = Int(text) ?? 0
         switch Unicode.Scalar(type) {
-        case "+": return .status(text)
-        case "-": return .error(text)
-        case ":": return .integer(Int64(number))
+        case "+":
+            return .status(text)
+        case "-":
+            return .error(text)
+        case ":":
+            return .integer(Int64(number))
         case "$":
             guard number >= 0, let value = bytes.readSlice(length: number) else { return .null }
             bytes.moveReaderIndex(forwardBy: 2)
             return .bytes(value)
-        default: return .list((0..<max(0, number)).map { _ in read(&bytes) })
+        default:
+            return .list((0..<max(0, number)).map { _ in read(&bytes) })
         }
     }
 }

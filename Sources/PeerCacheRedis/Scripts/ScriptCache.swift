@@ -9,7 +9,9 @@ struct Script: Sendable {
     let known: KnownScript?
 
     init(_ text: [UInt8], digest: String? = nil) {
-        (self.text, self.digest, known) = (text, digest ?? Self.digest(text), KnownScript.find(text))
+        self.text = text
+        self.digest = digest ?? Self.digest(text)
+        known = KnownScript.find(text)
     }
 
     static func digest(_ text: some Sequence<UInt8>) -> String {
@@ -28,13 +30,18 @@ final class ScriptCache: Sendable {
         var order: [String] = []
         var bytes = 0
     }
+
     private let state = Lock(State())
 
-    func find(_ digest: String) -> Script? { state.withLock { $0.scripts[digest] } }
+    func find(_ digest: String) -> Script? {
+        state.withLock { $0.scripts[digest] }
+    }
 
     func load(_ text: [UInt8]) -> Script {
         let digest = Script.digest(text)
-        if let script = find(digest) { return script }
+        if let script = find(digest) {
+            return script
+        }
         let script = Script(text, digest: digest)
         state.withLock { state in
             guard text.count <= Self.bytesMax, state.scripts.updateValue(script, forKey: digest) == nil else { return }
@@ -54,5 +61,7 @@ final class ScriptCache: Sendable {
         }
     }
 
-    func removeAll() { state.withLock { $0 = State() } }
+    func removeAll() {
+        state.withLock { $0 = State() }
+    }
 }

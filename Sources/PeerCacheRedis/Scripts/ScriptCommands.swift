@@ -21,21 +21,33 @@ extension Command {
     }
 
     private static func work(
-        _ script: Script, _ arguments: Arguments, _ database: Int, _ server: RedisServer
+        _ script: Script,
+        _ arguments: Arguments,
+        _ database: Int,
+        _ server: RedisServer
     ) throws(CommandError) -> Work {
         guard let count = arguments.integer(2) else { throw .notInteger }
-        guard count >= 0 else { throw CommandError("ERR Number of keys can't be negative") }
-        guard count <= arguments.count - 3 else { throw CommandError("ERR Number of keys can't be greater than number of args") }
-        let keyCount = Int(count), isReadOnly = arguments.withBytes(0) { $0.last.map(Arguments.uppercased) == UInt8(ascii: "O") }
+        guard count >= 0 else {
+            throw CommandError("ERR Number of keys can't be negative")
+        }
+        guard count <= arguments.count - 3 else {
+            throw CommandError("ERR Number of keys can't be greater than number of args")
+        }
+        let keyCount = Int(count)
+        let isReadOnly = arguments.withBytes(0) { $0.last.map(Arguments.uppercased) == UInt8(ascii: "O") }
         if let known = script.known, keyCount == 1, !isReadOnly, arguments.count >= 4 + known.argumentsMin {
             let operation = try known.operation((4..<arguments.count).map { arguments.buffer($0) })
             return .keys(KeyPlan(arguments.array(3), operation), database: database)
         }
         #if Lua
         let run = ScriptRun(
-            script: script, keys: (3..<3 + keyCount).map { arguments.array($0) },
-            arguments: (3 + keyCount..<arguments.count).map { arguments.buffer($0) }, isReadOnly: isReadOnly, database: database,
-            server: server)
+            script: script,
+            keys: (3..<3 + keyCount).map { arguments.array($0) },
+            arguments: (3 + keyCount..<arguments.count).map { arguments.buffer($0) },
+            isReadOnly: isReadOnly,
+            database: database,
+            server: server
+        )
         return .atomic(run.command)
         #else
         throw .unknownScript
@@ -48,7 +60,9 @@ extension Command {
         let script = server.scripts.load(text)
         return .task(.nothing) {
             await ScriptExecutor.run {
-                guard let problem = server.luaStates.compilationError(in: script) else { return .string(script.digest) }
+                guard let problem = server.luaStates.compilationError(in: script) else {
+                    return .string(script.digest)
+                }
                 server.scripts.remove(script.digest)
                 return .error(problem)
             }
@@ -61,7 +75,8 @@ extension Command {
 
     private static func script(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         switch (arguments.text(1).uppercased(), arguments.count) {
-        case ("LOAD", 3): return try load(arguments.array(2), server)
+        case ("LOAD", 3):
+            return try load(arguments.array(2), server)
         case ("EXISTS", 3...):
             return .reply(.list((2..<arguments.count).map { .bool(server.scripts.find(arguments.text($0).lowercased()) != nil) }))
         case ("FLUSH", 2), ("FLUSH", 3):
@@ -71,14 +86,18 @@ extension Command {
             server.scripts.removeAll()
             return .reply(.ok)
         // Scripts have a short time limit, so there is never a need to kill one.
-        case ("KILL", 2): throw CommandError("NOTBUSY No scripts in execution right now.")
-        case ("DEBUG", _): throw CommandError("NOTSUPPORTED PeerCache does not support script debugging")
-        default: return .reply(try help(arguments, "LOAD script", "EXISTS digest [digest …]", "FLUSH [ASYNC|SYNC]", "KILL"))
+        case ("KILL", 2):
+            throw CommandError("NOTBUSY No scripts in execution right now.")
+        case ("DEBUG", _):
+            throw CommandError("NOTSUPPORTED PeerCache does not support script debugging")
+        default:
+            return .reply(try help(arguments, "LOAD script", "EXISTS digest [digest …]", "FLUSH [ASYNC|SYNC]", "KILL"))
         }
     }
 }
 
 extension CommandError {
     static let unknownScript = CommandError(
-        "NOTSUPPORTED PeerCache was built without the Lua trait, so it runs only the cache library scripts listed in its manual")
+        "NOTSUPPORTED PeerCache was built without the Lua trait, so it runs only the cache library scripts listed in its manual"
+    )
 }

@@ -9,7 +9,9 @@ final class ScriptExecutor: TaskExecutor {
     /// The pool is small because each thread runs a script, and each script can use up to the script memory limit.
     private let threads = NIOThreadPool(numberOfThreads: min(4, max(2, System.coreCount)))
 
-    private init() { threads.start() }
+    private init() {
+        threads.start()
+    }
 
     static func run(_ body: @escaping @Sendable () async -> Reply) async -> Reply {
         await withTaskGroup(of: Reply.self) { group in

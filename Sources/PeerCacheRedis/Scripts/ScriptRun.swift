@@ -20,38 +20,53 @@ struct ScriptRun: Sendable {
         // The script may run several times, and all runs share one time limit.
         let timeLeft = Lock(LuaStates.timeMax)
         return AtomicCommand(
-            keys: keys.map { DatabaseKey($0, in: database) }, isReadOnly: isReadOnly, runsScript: true,
+            keys: keys.map { DatabaseKey($0, in: database) },
+            isReadOnly: isReadOnly,
+            runsScript: true,
             body: { space throws(AtomicCommand.Interruption) in
-                let startedAt = ClusterClock.monotonicNanoseconds, time = timeLeft.withLock { $0 }
+                let startedAt = ClusterClock.monotonicNanoseconds
+                let time = timeLeft.withLock { $0 }
                 defer { timeLeft.withLock { $0 -= .nanoseconds(ClusterClock.monotonicNanoseconds - startedAt) } }
                 return time > .zero ? try run(&space, within: time) : Self.timedOut
-            })
+            }
+        )
     }
 
     private func run(_ space: inout KeySpace, within time: Duration) throws(AtomicCommand.Interruption) -> Reply {
-        var interruption: AtomicCommand.Interruption?, frozenTime: Reply?
+        var interruption: AtomicCommand.Interruption?
+        var frozenTime: Reply?
         space.beginSavepoint()
         let outcome = server.luaStates.run(script, keys: keys, arguments: arguments, within: time) { arguments in
             do throws(AtomicCommand.Interruption) {
                 switch call(arguments, &frozenTime) {
-                case .reply(let reply): return reply
-                case .keys(let plan, let database): return try space.run(plan, in: database)
-                case .atomic(let command): return try command.body(&space)
-                case .task, .transaction, .close: return .null
+                case .reply(let reply):
+                    return reply
+                case .keys(let plan, let database):
+                    return try space.run(plan, in: database)
+                case .atomic(let command):
+                    return try command.body(&space)
+                case .task, .transaction, .close:
+                    return .null
                 }
             } catch {
                 interruption = error
                 return nil
             }
         }
-        if let interruption { throw interruption }
+        if let interruption {
+            throw interruption
+        }
         // As in Redis, a script that throws keeps its writes. A script that hits a limit stops at an arbitrary point, so undo its writes.
         let (reply, keepsWrites): (Reply, Bool) =
             switch outcome {
-            case .returned(let reply): (reply, true)
-            case .failed(let text): (.error(text), true)
-            case .outOfMemory: (Self.outOfMemory, false)
-            case .timedOut, .stopped: (Self.timedOut, false)
+            case .returned(let reply):
+                (reply, true)
+            case .failed(let text):
+                (.error(text), true)
+            case .outOfMemory:
+                (Self.outOfMemory, false)
+            case .timedOut, .stopped:
+                (Self.timedOut, false)
             }
         space.endSavepoint(rollingBack: !keepsWrites)
         return reply
@@ -72,16 +87,23 @@ struct ScriptRun: Sendable {
             }
             var session = Session(id: 0, address: "", database: database, isAuthenticated: true)
             switch command.action {
-            case .keys(let plan): return .keys(try plan(arguments), database: database)
+            case .keys(let plan):
+                return .keys(try plan(arguments), database: database)
             case .work(let body) where ["RENAME", "RENAMENX", "COPY", "MSETNX"].contains(command.name):
                 return try body(arguments, &session, server)
             case .session(let body) where command.name == "TIME":
-                if frozenTime == nil { frozenTime = try body(arguments, &session, server) }
+                if frozenTime == nil {
+                    frozenTime = try body(arguments, &session, server)
+                }
                 return .reply(frozenTime ?? .null)
-            case .session(let body) where ["ECHO", "PING"].contains(command.name): return .reply(try body(arguments, &session, server))
-            default: throw CommandError("ERR This Redis command is not allowed from script")
+            case .session(let body) where ["ECHO", "PING"].contains(command.name):
+                return .reply(try body(arguments, &session, server))
+            default:
+                throw CommandError("ERR This Redis command is not allowed from script")
             }
-        } catch { return .reply(.error(error.text)) }
+        } catch {
+            return .reply(.error(error.text))
+        }
     }
 }
 #endif

@@ -32,30 +32,38 @@ package struct EvictionPolicy: ~Copyable {
 
     package var count: Int {
         switch kind {
-        case .lru: lru.count
-        case .tinyLFU: tinyLFU.count
+        case .lru:
+            lru.count
+        case .tinyLFU:
+            tinyLFU.count
         }
     }
 
     package var cost: Int {
         switch kind {
-        case .lru: lru.cost
-        case .tinyLFU: tinyLFU.cost
+        case .lru:
+            lru.cost
+        case .tinyLFU:
+            tinyLFU.cost
         }
     }
 
     /// One of the least recently used entries, or 0 if there is none. Callers use it to find the policy with the oldest entries.
     package var oldest: UInt32 {
         switch kind {
-        case .lru: lru.back
-        case .tinyLFU: tinyLFU.oldest
+        case .lru:
+            lru.back
+        case .tinyLFU:
+            tinyLFU.oldest
         }
     }
 
     package var lists: [PolicyList] {
         switch kind {
-        case .lru: [lru]
-        case .tinyLFU: [tinyLFU.window, tinyLFU.main]
+        case .lru:
+            [lru]
+        case .tinyLFU:
+            [tinyLFU.window, tinyLFU.main]
         }
     }
 
@@ -69,7 +77,8 @@ package struct EvictionPolicy: ~Copyable {
         case .lru:
             entries.setEra(handle, era)
             lru.pushFront(handle, entries)
-        case .tinyLFU: tinyLFU.inserted(handle, explicit: explicit, era: era, entries)
+        case .tinyLFU:
+            tinyLFU.inserted(handle, explicit: explicit, era: era, entries)
         }
     }
 
@@ -82,7 +91,8 @@ package struct EvictionPolicy: ~Copyable {
             guard movesOnEveryHit || entries.era(handle) != era else { return }
             entries.setEra(handle, era)
             lru.moveToFront(handle, entries)
-        case .tinyLFU: tinyLFU.hit(handle, entries)
+        case .tinyLFU:
+            tinyLFU.hit(handle, entries)
         }
     }
 
@@ -94,7 +104,8 @@ package struct EvictionPolicy: ~Copyable {
             lru.costChanged(by: entries.cost(handle) &- costBefore)
             entries.setEra(handle, era)
             lru.moveToFront(handle, entries)
-        case .tinyLFU: tinyLFU.replaced(handle, costBefore: costBefore, explicit: explicit, entries)
+        case .tinyLFU:
+            tinyLFU.replaced(handle, costBefore: costBefore, explicit: explicit, entries)
         }
     }
 
@@ -103,27 +114,35 @@ package struct EvictionPolicy: ~Copyable {
     package mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
-        case .lru: lru.remove(handle, entries)
-        case .tinyLFU: tinyLFU.removed(handle, entries)
+        case .lru:
+            lru.remove(handle, entries)
+        case .tinyLFU:
+            tinyLFU.removed(handle, entries)
         }
     }
 
     /// Takes over an entry from list `queue` of another policy of the same kind. The entry skips admission and does not count as used.
     package mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
         switch kind {
-        case .lru: lru.pushFront(handle, entries)
-        case .tinyLFU: tinyLFU.adopt(handle, queue: queue, entries)
+        case .lru:
+            lru.pushFront(handle, entries)
+        case .tinyLFU:
+            tinyLFU.adopt(handle, queue: queue, entries)
         }
     }
 
-    package mutating func resetSizeEstimate() { tinyLFU.resetSizeEstimate() }
+    package mutating func resetSizeEstimate() {
+        tinyLFU.resetSizeEstimate()
+    }
 
     /// Updates the list links after an entry has been relocated to `handle`.
     package mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
         guard entries.queue(handle) != 0 else { return }
         switch kind {
-        case .lru: lru.moved(to: handle, entries)
-        case .tinyLFU: tinyLFU.moved(to: handle, entries)
+        case .lru:
+            lru.moved(to: handle, entries)
+        case .tinyLFU:
+            tinyLFU.moved(to: handle, entries)
         }
     }
 
@@ -135,8 +154,10 @@ package struct EvictionPolicy: ~Copyable {
     @inline(__always)
     package mutating func victim(incoming: Int, sparing spared: UInt32 = 0, era: UInt8, _ entries: some PolicyEntries) -> UInt32 {
         switch kind {
-        case .lru: lru.last(sparing: spared, entries)
-        case .tinyLFU: tinyLFU.victim(incoming: incoming, sparing: spared, era: era, entries)
+        case .lru:
+            lru.last(sparing: spared, entries)
+        case .tinyLFU:
+            tinyLFU.victim(incoming: incoming, sparing: spared, era: era, entries)
         }
     }
 
@@ -154,8 +175,12 @@ package struct EvictionPolicy: ~Copyable {
 
     /// Resizes the sketch by one step, allocating and copying at most 16 KiB. If allocation fails, it keeps its size and returns `false`.
     @discardableResult
-    package mutating func resize(_ memory: some PolicyMemory) -> Bool { kind == .lru || tinyLFU.resize(memory) }
+    package mutating func resize(_ memory: some PolicyMemory) -> Bool {
+        kind == .lru || tinyLFU.resize(memory)
+    }
 
     /// Frees the sketch. This must be called before the policy is destroyed. The policy remains usable afterwards.
-    package mutating func releaseMemory(_ memory: some PolicyMemory) { tinyLFU.removeAll(memory) }
+    package mutating func releaseMemory(_ memory: some PolicyMemory) {
+        tinyLFU.removeAll(memory)
+    }
 }

@@ -60,7 +60,9 @@ struct FrequencySketch: ~Copyable {
     }
 
     @inline(__always)
-    func isResizeDue(entries: Int) -> Bool { table.isResizeDue(to: Self.lines(entries)) }
+    func isResizeDue(entries: Int) -> Bool {
+        table.isResizeDue(to: Self.lines(entries))
+    }
 
     /// Takes one step towards the right size for `entries`. Returns `false` if memory was refused.
     mutating func resize(entries: Int, _ memory: some PolicyMemory) -> Bool {
@@ -78,7 +80,9 @@ struct FrequencySketch: ~Copyable {
     // MARK: Helpers
 
     @inline(__always)
-    private static func lines(_ entries: Int) -> Int { (entries &+ (wordsPerLine &- 1)) / wordsPerLine }
+    private static func lines(_ entries: Int) -> Int {
+        (entries &+ (wordsPerLine &- 1)) / wordsPerLine
+    }
 
     /// Scrambles a hash, so that a key's counters are chosen independently of its line. This is the finalizer of Appleby's MurmurHash3.
     @inline(__always)

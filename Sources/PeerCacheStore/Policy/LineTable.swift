@@ -21,7 +21,9 @@ struct LineTable: ~Copyable {
     private var directory: UnsafeMutablePointer<UnsafeMutableRawPointer>?
     private var directoryBytes = 0
 
-    deinit { assert(bytes == 0, "LineTable was destroyed without releasing its memory") }
+    deinit {
+        assert(bytes == 0, "LineTable was destroyed without releasing its memory")
+    }
 
     /// Returns the line for a hash. The table must not be empty.
     @inline(__always)
@@ -48,16 +50,22 @@ struct LineTable: ~Copyable {
     mutating func resize(to wanted: Int, _ memory: some PolicyMemory) -> Bool {
         let rounded = Self.rounded(wanted)
         if rounded <= lines {
-            if isResizeDue(to: wanted) { removePiece(memory) }
+            if isResizeDue(to: wanted) {
+                removePiece(memory)
+            }
             return true
         }
-        if pieces > 0, lines >= Self.pieceLines { return addPiece(lines: Self.pieceLines, memory) }
+        if pieces > 0, lines >= Self.pieceLines {
+            return addPiece(lines: Self.pieceLines, memory)
+        }
         let lines = min(rounded, Self.pieceLines)
         return pieces == 0 ? addPiece(lines: lines, memory) : enlargePiece(lines: lines, memory)
     }
 
     mutating func removeAll(_ memory: some PolicyMemory) {
-        while pieces > 0 { removePiece(memory) }
+        while pieces > 0 {
+            removePiece(memory)
+        }
     }
 
     /// Rounds a line count to a supported size. Above 16 KiB, a piece is added only if at least three quarters of the piece are needed.
@@ -73,7 +81,9 @@ struct LineTable: ~Copyable {
     private mutating func addPiece(lines added: Int, _ memory: some PolicyMemory) -> Bool {
         guard lines + added <= Int(Int32.max), enlargeDirectoryIfFull(memory), let directory else { return false }
         guard let piece = memory.allocateLines(bytes: added * Self.lineBytes) else {
-            if pieces == 0 { removeDirectory(memory) }
+            if pieces == 0 {
+                removeDirectory(memory)
+            }
             return false
         }
         directory[pieces] = piece
@@ -98,7 +108,9 @@ struct LineTable: ~Copyable {
         setLines(lines + added)
         for index in first..<lines {
             if index == 0 {
-                for word in 0..<Self.lineBytes / 8 { RelaxedAtomics.store(line(at: 0) + word * 8, 0) }
+                for word in 0..<Self.lineBytes / 8 {
+                    RelaxedAtomics.store(line(at: 0) + word * 8, 0)
+                }
             } else {
                 let topBit = 1 << (Int.bitWidth - 1 - index.leadingZeroBitCount)
                 RelaxedAtomics.copy(to: line(at: index), from: line(at: index - topBit), bytes: Self.lineBytes)
@@ -118,7 +130,9 @@ struct LineTable: ~Copyable {
         memory.deallocateLines(directory[pieces], bytes: removed * Self.lineBytes)
         bytes -= removed * Self.lineBytes
         setLines(lines - removed)
-        if pieces == 0 { removeDirectory(memory) }
+        if pieces == 0 {
+            removeDirectory(memory)
+        }
     }
 
     // MARK: Directory
@@ -129,7 +143,9 @@ struct LineTable: ~Copyable {
         let larger = max(64, directoryBytes * 2)
         guard let allocated = memory.allocate(bytes: larger) else { return false }
         let pointers = allocated.bindMemory(to: UnsafeMutableRawPointer.self, capacity: larger / pointerBytes)
-        if let directory { pointers.update(from: directory, count: pieces) }
+        if let directory {
+            pointers.update(from: directory, count: pieces)
+        }
         removeDirectory(memory)
         directory = pointers
         directoryBytes = larger
@@ -138,7 +154,9 @@ struct LineTable: ~Copyable {
     }
 
     private mutating func removeDirectory(_ memory: some PolicyMemory) {
-        if let directory { memory.deallocate(UnsafeMutableRawPointer(directory), bytes: directoryBytes) }
+        if let directory {
+            memory.deallocate(UnsafeMutableRawPointer(directory), bytes: directoryBytes)
+        }
         directory = nil
         bytes -= directoryBytes
         directoryBytes = 0

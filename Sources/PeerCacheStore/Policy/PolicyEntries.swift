@@ -33,18 +33,26 @@ package enum PolicyState {
 
     /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. If the hit changes nothing, this returns `nil` and no lock is needed.
     @inline(__always)
-    package static func afterHit(_ state: UInt8) -> UInt8? { state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift) }
+    package static func afterHit(_ state: UInt8) -> UInt8? {
+        state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift)
+    }
 }
 
 extension PolicyEntries {
     @inline(__always)
-    func queue(_ handle: UInt32) -> UInt8 { state(handle) & PolicyState.queueMask }
+    func queue(_ handle: UInt32) -> UInt8 {
+        state(handle) & PolicyState.queueMask
+    }
 
     @inline(__always)
-    func setQueue(_ handle: UInt32, _ queue: UInt8) { setState(handle, queue, mask: PolicyState.queueMask) }
+    func setQueue(_ handle: UInt32, _ queue: UInt8) {
+        setState(handle, queue, mask: PolicyState.queueMask)
+    }
 
     @inline(__always)
-    func frequency(_ handle: UInt32) -> UInt8 { (state(handle) & PolicyState.frequencyMask) >> PolicyState.frequencyShift }
+    func frequency(_ handle: UInt32) -> UInt8 {
+        (state(handle) & PolicyState.frequencyMask) >> PolicyState.frequencyShift
+    }
 
     @inline(__always)
     func setFrequency(_ handle: UInt32, _ frequency: UInt8) {
@@ -65,6 +73,11 @@ package protocol PolicyMemory {
 }
 
 extension PolicyMemory {
-    package func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? { allocate(bytes: bytes) }
-    package func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) { deallocate(memory, bytes: bytes) }
+    package func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? {
+        allocate(bytes: bytes)
+    }
+
+    package func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        deallocate(memory, bytes: bytes)
+    }
 }

@@ -8,7 +8,9 @@ package struct PolicyList {
     private(set) var count = 0
     private(set) var cost = 0
 
-    init(queue: UInt8) { self.queue = queue }
+    init(queue: UInt8) {
+        self.queue = queue
+    }
 
     @inline(__always)
     mutating func pushFront(_ handle: UInt32, _ entries: some PolicyEntries) {
@@ -21,7 +23,9 @@ package struct PolicyList {
 
     /// Adds an entry at the back, where it is the next to be evicted.
     mutating func pushBack(_ handle: UInt32, _ entries: some PolicyEntries) {
-        guard back != 0 else { return pushFront(handle, entries) }
+        guard back != 0 else {
+            return pushFront(handle, entries)
+        }
         entries.setQueue(handle, queue)
         entries.setOlder(handle, 0)
         entries.setNewer(handle, back)
@@ -50,29 +54,55 @@ package struct PolicyList {
 
     /// Returns the oldest entry other than `spared`, or 0 if there is none.
     @inline(__always)
-    func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 { back == spared && back != 0 ? entries.newer(back) : back }
+    func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
+        back == spared && back != 0 ? entries.newer(back) : back
+    }
 
-    mutating func costChanged(by difference: Int) { cost &+= difference }
+    mutating func costChanged(by difference: Int) {
+        cost &+= difference
+    }
 
     /// Updates the neighbours' links after an entry has been relocated to `handle`.
     mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
-        let (newer, older) = (entries.newer(handle), entries.older(handle))
-        if newer != 0 { entries.setOlder(newer, handle) } else { front = handle }
-        if older != 0 { entries.setNewer(older, handle) } else { back = handle }
+        let newer = entries.newer(handle)
+        let older = entries.older(handle)
+        if newer != 0 {
+            entries.setOlder(newer, handle)
+        } else {
+            front = handle
+        }
+        if older != 0 {
+            entries.setNewer(older, handle)
+        } else {
+            back = handle
+        }
     }
 
     @inline(__always)
     private mutating func link(_ handle: UInt32, _ entries: some PolicyEntries) {
         entries.setNewer(handle, 0)
         entries.setOlder(handle, front)
-        if front != 0 { entries.setNewer(front, handle) } else { back = handle }
+        if front != 0 {
+            entries.setNewer(front, handle)
+        } else {
+            back = handle
+        }
         front = handle
     }
 
     @inline(__always)
     private mutating func unlink(_ handle: UInt32, _ entries: some PolicyEntries) {
-        let (newer, older) = (entries.newer(handle), entries.older(handle))
-        if newer != 0 { entries.setOlder(newer, older) } else { front = older }
-        if older != 0 { entries.setNewer(older, newer) } else { back = newer }
+        let newer = entries.newer(handle)
+        let older = entries.older(handle)
+        if newer != 0 {
+            entries.setOlder(newer, older)
+        } else {
+            front = older
+        }
+        if older != 0 {
+            entries.setNewer(older, newer)
+        } else {
+            back = newer
+        }
     }
 }

@@ -11,24 +11,31 @@ struct RejectedKeys {
 
     /// Whether the key is part of the sample in a cache with this many entries.
     @inline(__always)
-    static func isSampled(_ hash: UInt32, entries: Int) -> Bool { (mix(hash) &>> 32) &* UInt64(entries) < UInt64(count) &<< 32 }
+    static func isSampled(_ hash: UInt32, entries: Int) -> Bool {
+        (mix(hash) &>> 32) &* UInt64(entries) < UInt64(count) &<< 32
+    }
 
     mutating func record(_ hash: UInt32, era: UInt8) {
-        let (word, shift, tag) = Self.position(hash), record = tag &<< Self.eraBits | UInt64(era & Self.eraMask)
+        let (word, shift, tag) = Self.position(hash)
+        let record = tag &<< Self.eraBits | UInt64(era & Self.eraMask)
         words[word] = words[word] & ~(0xFFFF &<< shift) | record &<< shift
     }
 
     /// Returns the number of eras since a key's last use, or `nil` if it has no record. One key in 1,000 matches another key's record.
     func age(_ hash: UInt32, era: UInt8) -> UInt8? {
-        let (word, shift, tag) = Self.position(hash), record = words[word] &>> shift & 0xFFFF
+        let (word, shift, tag) = Self.position(hash)
+        let record = words[word] &>> shift & 0xFFFF
         return record &>> Self.eraBits == tag ? (era &- UInt8(truncatingIfNeeded: record)) & Self.eraMask : nil
     }
 
     private static func position(_ hash: UInt32) -> (word: Int, shift: UInt64, tag: UInt64) {
-        let bits = mix(hash) &>> 14, index = bits % UInt64(count)
+        let bits = mix(hash) &>> 14
+        let index = bits % UInt64(count)
         return (Int(index / 4), index % 4 &* 16, max(1, bits &>> 8 & 0x3FF))
     }
 
     @inline(__always)
-    private static func mix(_ hash: UInt32) -> UInt64 { UInt64(hash) &* 0x9E37_79B9_7F4A_7C15 }
+    private static func mix(_ hash: UInt32) -> UInt64 {
+        UInt64(hash) &* 0x9E37_79B9_7F4A_7C15
+    }
 }

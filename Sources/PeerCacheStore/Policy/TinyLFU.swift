@@ -21,7 +21,9 @@ struct TinyLFU: ~Copyable {
     /// The sketch is sized for this many entries from the start. Growing it later would make keys inherit the counts of unrelated keys.
     private var entriesExpected: Int
 
-    init(entriesExpected: Int) { self.entriesExpected = entriesExpected }
+    init(entriesExpected: Int) {
+        self.entriesExpected = entriesExpected
+    }
 
     var bytes: Int { sketch.bytes }
     var pieces: Int { sketch.pieces }
@@ -53,7 +55,9 @@ struct TinyLFU: ~Copyable {
         guard RejectedKeys.isSampled(hash, entries: count) else { return }
         shift.inserted()
         guard let age = rejected.age(hash, era: era), main.back != 0 else { return }
-        if shift.isDetected { return shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era) }
+        if shift.isDetected {
+            return shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era)
+        }
         // The miss suggests a new working set only if this is the key's second use, and the admission filter would reject the key again.
         let frequency = sketch.frequency(hash)
         guard frequency <= 2, entries.frequency(main.back) == 0, uses(main.back, entries) > frequency else { return }
@@ -75,7 +79,9 @@ struct TinyLFU: ~Copyable {
         let difference = entries.cost(handle) &- costBefore
         if entries.queue(handle) == window.queue {
             window.costChanged(by: difference)
-            if explicit { entries.setState(handle, PolicyState.admitted, mask: PolicyState.admitted) }
+            if explicit {
+                entries.setState(handle, PolicyState.admitted, mask: PolicyState.admitted)
+            }
         } else {
             main.costChanged(by: difference)
         }
@@ -85,16 +91,28 @@ struct TinyLFU: ~Copyable {
 
     @inline(__always)
     mutating func removed(_ handle: UInt32, _ entries: some PolicyEntries) {
-        if entries.queue(handle) == window.queue { window.remove(handle, entries) } else { main.remove(handle, entries) }
+        if entries.queue(handle) == window.queue {
+            window.remove(handle, entries)
+        } else {
+            main.remove(handle, entries)
+        }
     }
 
     mutating func adopt(_ handle: UInt32, queue: UInt8, _ entries: some PolicyEntries) {
-        if queue == window.queue { window.pushFront(handle, entries) } else { main.pushFront(handle, entries) }
+        if queue == window.queue {
+            window.pushFront(handle, entries)
+        } else {
+            main.pushFront(handle, entries)
+        }
         capacity = max(capacity, cost)
     }
 
     mutating func moved(to handle: UInt32, _ entries: some PolicyEntries) {
-        if entries.queue(handle) == window.queue { window.moved(to: handle, entries) } else { main.moved(to: handle, entries) }
+        if entries.queue(handle) == window.queue {
+            window.moved(to: handle, entries)
+        } else {
+            main.moved(to: handle, entries)
+        }
     }
 
     // MARK: Eviction
@@ -108,26 +126,41 @@ struct TinyLFU: ~Copyable {
         while true {
             scanned &+= 1
             let isLast = scanned >= Self.scanMax
-            let (candidate, mainVictim) = (window.last(sparing: spared, entries), main.last(sparing: spared, entries))
+            let candidate = window.last(sparing: spared, entries)
+            let mainVictim = main.last(sparing: spared, entries)
             if candidate != 0, mainVictim == 0 || window.cost &+ incoming > windowMax {
-                if !isLast, requeueIfUsed(candidate, era: era, entries) { continue }
+                if !isLast, requeueIfUsed(candidate, era: era, entries) {
+                    continue
+                }
                 if !isLast, hasRoom(for: candidate, entries) {
                     moveToMain(candidate, entries)
                     continue
                 }
-                if mainVictim == 0 { return candidate }
-                if !isLast, requeueIfUsed(mainVictim, era: era, entries) { continue }
-                if shift.isDetected { return mainVictim }
+                if mainVictim == 0 {
+                    return candidate
+                }
+                if !isLast, requeueIfUsed(mainVictim, era: era, entries) {
+                    continue
+                }
+                if shift.isDetected {
+                    return mainVictim
+                }
                 guard isAdmitted(candidate, insteadOf: mainVictim, entries) else {
                     let hash = entries.hash(candidate)
-                    if RejectedKeys.isSampled(hash, entries: count) { rejected.record(hash, era: entries.era(candidate)) }
+                    if RejectedKeys.isSampled(hash, entries: count) {
+                        rejected.record(hash, era: entries.era(candidate))
+                    }
                     return candidate
                 }
                 moveToMain(candidate, entries)
-                if isLast || sketch.isEmpty { return mainVictim }
+                if isLast || sketch.isEmpty {
+                    return mainVictim
+                }
                 continue
             }
-            if !isLast, mainVictim != 0, requeueIfUsed(mainVictim, era: era, entries) { continue }
+            if !isLast, mainVictim != 0, requeueIfUsed(mainVictim, era: era, entries) {
+                continue
+            }
             // If the main queue is too large and the window has room, move `mainVictim` to the window to compete for admission again.
             guard mainVictim != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(mainVictim) <= windowMax else {
                 return mainVictim
@@ -145,7 +178,11 @@ struct TinyLFU: ~Copyable {
         sketch.add(UInt64(frequency), to: entries.hash(handle))
         entries.setFrequency(handle, 0)
         entries.setEra(handle, era)
-        if entries.queue(handle) == window.queue { window.moveToFront(handle, entries) } else { main.moveToFront(handle, entries) }
+        if entries.queue(handle) == window.queue {
+            window.moveToFront(handle, entries)
+        } else {
+            main.moveToFront(handle, entries)
+        }
         return true
     }
 
@@ -171,12 +208,18 @@ struct TinyLFU: ~Copyable {
     // MARK: Memory
 
     /// Discards the initial size estimate, so that the sketch can shrink to fit the current entries.
-    mutating func resetSizeEstimate() { entriesExpected = 0 }
+    mutating func resetSizeEstimate() {
+        entriesExpected = 0
+    }
 
     @inline(__always)
     var isResizeDue: Bool { sketch.isResizeDue(entries: max(entriesExpected, count)) }
 
-    mutating func resize(_ memory: some PolicyMemory) -> Bool { sketch.resize(entries: max(entriesExpected, count), memory) }
+    mutating func resize(_ memory: some PolicyMemory) -> Bool {
+        sketch.resize(entries: max(entriesExpected, count), memory)
+    }
 
-    mutating func removeAll(_ memory: some PolicyMemory) { sketch.removeAll(memory) }
+    mutating func removeAll(_ memory: some PolicyMemory) {
+        sketch.removeAll(memory)
+    }
 }

@@ -35,15 +35,21 @@ struct WindowClimber {
 
     @inline(__always)
     private mutating func climbIfDue(_ entries: Int) {
-        if hits &+ misses >= max(Self.entriesMin, entries) &* Self.requestsPerEntry { climb() }
+        if hits &+ misses >= max(Self.entriesMin, entries) &* Self.requestsPerEntry {
+            climb()
+        }
     }
 
     private mutating func climb() {
         let ratio = Double(hits) / Double(hits &+ misses)
         let change = ratio - (lastRatio ?? ratio)
-        if lastRatio != nil, change <= 0 { step *= -Self.reversalDecay }
+        if lastRatio != nil, change <= 0 {
+            step *= -Self.reversalDecay
+        }
         windowFraction = min(Self.windowFractionMax, max(Self.windowFractionMin, windowFraction + step))
         step = abs(change) >= Self.restartThreshold ? (step < 0 ? -Self.stepMax : Self.stepMax) : step * Self.stepDecay
-        (lastRatio, hits, misses) = (ratio, 0, 0)
+        lastRatio = ratio
+        hits = 0
+        misses = 0
     }
 }

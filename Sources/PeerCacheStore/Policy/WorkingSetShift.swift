@@ -22,7 +22,9 @@ struct WorkingSetShift {
     var isDetected: Bool { score > Self.threshold }
 
     @inline(__always)
-    mutating func inserted() { score = max(0, score &- 1) }
+    mutating func inserted() {
+        score = max(0, score &- 1)
+    }
 
     /// Records that a rejected key was requested again.
     /// - Parameters:
@@ -37,6 +39,8 @@ struct WorkingSetShift {
     /// Lowers the score for a hit in the main queue. During a shift, hits on newly admitted entries are expected, so they are ignored.
     @inline(__always)
     mutating func hitInMain(entryEra: UInt8) {
-        if !isDetected || entryEra == idleSince { score = max(0, score &- Self.hitPenalty) }
+        if !isDetected || entryEra == idleSince {
+            score = max(0, score &- Self.hitPenalty)
+        }
     }
 }

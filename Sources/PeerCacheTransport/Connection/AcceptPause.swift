@@ -9,10 +9,14 @@ package final class AcceptPause: ChannelInboundHandler {
     private let isShortage: (any Error) -> Bool
 
     /// - Parameter isShortage: Returns whether the error is a resource shortage that a pause may resolve.
-    package init(isShortage: @escaping (any Error) -> Bool = { ($0 as? IOError)?.shortage != nil }) { self.isShortage = isShortage }
+    package init(isShortage: @escaping (any Error) -> Bool = { ($0 as? IOError)?.shortage != nil }) {
+        self.isShortage = isShortage
+    }
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard isShortage(error) else { return context.fireErrorCaught(error) }
+        guard isShortage(error) else {
+            return context.fireErrorCaught(error)
+        }
         let channel = context.channel
         try? channel.syncOptions?.setOption(.autoRead, value: false)
         context.eventLoop.scheduleTask(in: Self.pause) { try? channel.syncOptions?.setOption(.autoRead, value: true) }

@@ -17,7 +17,8 @@ package struct ChunkWindow: Sendable {
     private var sent = Deque<(at: Int64, isWhole: Bool)>()
     private var lastAcknowledgedAt = Int64.min
     /// The shortest round trips. `minRoundTrip` covers the last two periods, and `periodMinRoundTrip` covers only the current one.
-    private var minRoundTrip = Int64.max, periodMinRoundTrip = Int64.max
+    private var minRoundTrip = Int64.max
+    private var periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
     private var count = 0
     /// The number of consecutive chunks whose round trip was at most 25 % above the minimum.
@@ -30,7 +31,9 @@ package struct ChunkWindow: Sendable {
     /// The time at which the sender started waiting for an acknowledgement. `nil` if the window has room for another chunk.
     package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
 
-    package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) { sent.append((nanoseconds, isFullSize)) }
+    package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) {
+        sent.append((nanoseconds, isFullSize))
+    }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
     package mutating func acknowledged(_ count: Int, at nanoseconds: Int64) {
@@ -38,26 +41,37 @@ package struct ChunkWindow: Sendable {
         for _ in 0..<min(max(0, count), sent.count) {
             guard let chunk = sent.popFirst() else { return }
             lastAcknowledgedAt = nanoseconds
-            if chunk.isWhole { recordRoundTrip(max(1, nanoseconds &- chunk.at), isFull: isFull) }
+            if chunk.isWhole {
+                recordRoundTrip(max(1, nanoseconds &- chunk.at), isFull: isFull)
+            }
         }
     }
 
     private mutating func recordRoundTrip(_ time: Int64, isFull: Bool) {
         count += 1
-        (minRoundTrip, periodMinRoundTrip) = (min(minRoundTrip, time), min(periodMinRoundTrip, time))
+        minRoundTrip = min(minRoundTrip, time)
+        periodMinRoundTrip = min(periodMinRoundTrip, time)
         if count == Self.period {
             // Halve the window to drain the queue, so that queueing delay is not mistaken for the latency of the link.
-            (minRoundTrip, periodMinRoundTrip, count, size, fastChunkCount) = (periodMinRoundTrip, .max, 0, max(1, size / 2), 0)
+            minRoundTrip = periodMinRoundTrip
+            periodMinRoundTrip = .max
+            count = 0
+            size = max(1, size / 2)
+            fastChunkCount = 0
         }
         let queueingDelay = max(0, time - minRoundTrip)
         if queueingDelay > minRoundTrip / 2 {
             // Do not shrink the window below two chunks, so that one can be in transit while the other is being acknowledged.
-            (size, fastChunkCount) = (max(min(size, 2), size - 1), 0)
+            size = max(min(size, 2), size - 1)
+            fastChunkCount = 0
         } else if queueingDelay > minRoundTrip / 4 {
             fastChunkCount = 0
         } else if isFull {
             fastChunkCount += 1
-            if fastChunkCount >= size { (size, fastChunkCount) = (min(Self.sizeMax, size + 1), 0) }
+            if fastChunkCount >= size {
+                size = min(Self.sizeMax, size + 1)
+                fastChunkCount = 0
+            }
         }
     }
 }

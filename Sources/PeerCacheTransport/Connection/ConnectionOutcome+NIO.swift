@@ -20,9 +20,12 @@ extension GossipMachine.ConnectionOutcome {
             return
         }
         switch (error as? IOError)?.errnoCode ?? Self.errno(ofConnectionError: error) {
-        case ECONNREFUSED: self = .refused
-        case ECONNRESET, EPIPE: self = .resetByPeer
-        default: self = .timedOut
+        case ECONNREFUSED:
+            self = .refused
+        case ECONNRESET, EPIPE:
+            self = .resetByPeer
+        default:
+            self = .timedOut
         }
     }
 
@@ -37,11 +40,16 @@ extension GossipMachine.ConnectionOutcome {
 extension ForeignReason {
     init(_ error: HandshakeError) {
         switch error {
-        case .refused(.secret), .wrongProof, .lowOrderPoint: self = .secret
-        case .refused(.cluster): self = .cluster
-        case .refused(.version), .malformed, .outOfOrder: self = .version
-        case .refused(.encryption): self = .encryption
-        case .refused(.certificate): self = .certificate
+        case .refused(.secret), .wrongProof, .lowOrderPoint:
+            self = .secret
+        case .refused(.cluster):
+            self = .cluster
+        case .refused(.version), .malformed, .outOfOrder:
+            self = .version
+        case .refused(.encryption):
+            self = .encryption
+        case .refused(.certificate):
+            self = .certificate
         }
     }
 }
@@ -50,10 +58,14 @@ extension IOError {
     /// If the error is a resource shortage, a message that names the resource and the limit to raise. Otherwise `nil`.
     var shortage: String? {
         switch errnoCode {
-        case EMFILE: "the process has reached its limit of \(sysconf(CInt(_SC_OPEN_MAX))) open files; raise the limit (ulimit -n)"
-        case ENFILE: "the system is out of file descriptors; raise the limit (fs.file-max)"
-        case ENOBUFS, ENOMEM: "the system is out of memory"
-        default: nil
+        case EMFILE:
+            "the process has reached its limit of \(sysconf(CInt(_SC_OPEN_MAX))) open files; raise the limit (ulimit -n)"
+        case ENFILE:
+            "the system is out of file descriptors; raise the limit (fs.file-max)"
+        case ENOBUFS, ENOMEM:
+            "the system is out of memory"
+        default:
+            nil
         }
     }
 }

@@ -27,7 +27,9 @@ final class DirectSocket: Sendable {
         descriptor = duplicate
     }
 
-    deinit { close(descriptor) }
+    deinit {
+        close(descriptor)
+    }
 
     /// Writes as much as possible without blocking, and leaves the rest in the buffer. The channel's next write reports any error.
     func write(_ buffer: inout ByteBuffer) {

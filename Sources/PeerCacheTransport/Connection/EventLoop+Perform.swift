@@ -18,9 +18,15 @@ extension EventLoop {
 private final class CompletionGuard: Sendable {
     private let continuation: Lock<CheckedContinuation<Bool, Never>?>
 
-    init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Lock(continuation) }
+    init(_ continuation: CheckedContinuation<Bool, Never>) {
+        self.continuation = Lock(continuation)
+    }
 
-    func resume(_ hasRun: Bool) { continuation.withLock { $0.take() }?.resume(returning: hasRun) }
+    func resume(_ hasRun: Bool) {
+        continuation.withLock { $0.take() }?.resume(returning: hasRun)
+    }
 
-    deinit { resume(false) }
+    deinit {
+        resume(false)
+    }
 }

@@ -9,7 +9,9 @@ package struct FrameSplitter {
     private var opener: FrameOpener?
 
     /// - Parameter opener: Decrypts the frames. Pass `nil` if they are not encrypted.
-    package init(_ opener: FrameOpener? = nil) { self.opener = opener }
+    package init(_ opener: FrameOpener? = nil) {
+        self.opener = opener
+    }
 
     /// Appends bytes read from the socket. They are copied only if an incomplete frame is pending.
     package mutating func push(_ bytes: ByteBuffer) {

@@ -35,7 +35,9 @@ struct GossipQueue {
     }
 
     mutating func move(to frames: inout OutboundFrames) {
-        for message in messages { frames.append(encoded: message) }
+        for message in messages {
+            frames.append(encoded: message)
+        }
         messages.removeAll()
         byteCount = 0
     }

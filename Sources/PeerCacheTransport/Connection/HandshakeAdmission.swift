@@ -24,6 +24,7 @@ final class HandshakeAdmission: Sendable {
         let host: String
         let channel: any Channel
     }
+
     private struct State {
         var nextID: UInt64 = 0
         var count = 0
@@ -35,6 +36,7 @@ final class HandshakeAdmission: Sendable {
         var agreementsByHost: [String: Int] = [:]
         var countedSinceNanoseconds: Int64 = 0
     }
+
     private let state = Lock(State())
 
     /// Registers an accepted channel. If it is admitted, the caller must later call ``finished(_:)`` and ``ended(_:)``.
@@ -57,7 +59,9 @@ final class HandshakeAdmission: Sendable {
     }
 
     /// Records that the remote peer has authenticated.
-    func finished(_ id: ConnectionID) { state.withLock { $0.pending.removeAll { $0.id == id } } }
+    func finished(_ id: ConnectionID) {
+        state.withLock { $0.pending.removeAll { $0.id == id } }
+    }
 
     func ended(_ id: ConnectionID) {
         state.withLock { state in

@@ -11,6 +11,7 @@ package struct OutboundFrames {
         var buffer: ByteBuffer
         var frameStarts: [Int]
     }
+
     /// The size at which a block stops accepting items.
     static let blockBytes = 128 * 1024
 
@@ -36,7 +37,9 @@ package struct OutboundFrames {
 
     package mutating func append(_ request: WireRequest) {
         lastKind = request.kind
-        if trace.isEmpty { return WireEncoder.request(request) { append($0, $1) } }
+        if trace.isEmpty {
+            return WireEncoder.request(request) { append($0, $1) }
+        }
         lastCache = String(decoding: request.cache, as: UTF8.self)
         let trace = trace
         trace.withUnsafeBytes { bytes in
@@ -45,22 +48,45 @@ package struct OutboundFrames {
             WireEncoder.request(traced) { append($0, $1) }
         }
     }
+
     package mutating func append(_ response: WireResponse) {
         WireEncoder.response(response) { append($0, $1) }
     }
-    package mutating func append(_ gossip: GossipMessage) { WireEncoder.gossip(gossip) { append($0, $1) } }
+
+    package mutating func append(_ gossip: GossipMessage) {
+        WireEncoder.gossip(gossip) { append($0, $1) }
+    }
+
     mutating func append(encoded item: ByteBuffer) {
         item.withUnsafeReadableBytes { bytes in
             append(bytes.count) { target in
-                if let base = bytes.baseAddress { target.copyMemory(from: base, byteCount: bytes.count) }
+                if let base = bytes.baseAddress {
+                    target.copyMemory(from: base, byteCount: bytes.count)
+                }
             }
         }
     }
-    package mutating func append(_ hello: WireHello) { WireEncoder.hello(hello) { append($0, $1) } }
-    package mutating func append(_ goodbye: Goodbye) { WireEncoder.goodbye(goodbye) { append($0, $1) } }
-    package mutating func append(_ invalidation: WireInvalidation) { WireEncoder.invalidation(invalidation) { append($0, $1) } }
-    package mutating func append(cancel id: UInt64) { WireEncoder.cancel(id: id) { append($0, $1) } }
-    package mutating func append(acknowledgedChunks count: Int) { WireEncoder.acknowledge(chunks: count) { append($0, $1) } }
+
+    package mutating func append(_ hello: WireHello) {
+        WireEncoder.hello(hello) { append($0, $1) }
+    }
+
+    package mutating func append(_ goodbye: Goodbye) {
+        WireEncoder.goodbye(goodbye) { append($0, $1) }
+    }
+
+    package mutating func append(_ invalidation: WireInvalidation) {
+        WireEncoder.invalidation(invalidation) { append($0, $1) }
+    }
+
+    package mutating func append(cancel id: UInt64) {
+        WireEncoder.cancel(id: id) { append($0, $1) }
+    }
+
+    package mutating func append(acknowledgedChunks count: Int) {
+        WireEncoder.acknowledge(chunks: count) { append($0, $1) }
+    }
+
     package mutating func append(chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) {
         WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { append($0, $1) }
     }
@@ -68,7 +94,9 @@ package struct OutboundFrames {
     /// Removes and returns all frames. See ``takeBlock(hlc:)``.
     package mutating func take(hlc: UInt64) -> ByteBuffer {
         var all = takeBlock(hlc: hlc)
-        while !isEmpty { all.writeImmutableBuffer(takeBlock(hlc: hlc)) }
+        while !isEmpty {
+            all.writeImmutableBuffer(takeBlock(hlc: hlc))
+        }
         return all
     }
 
@@ -91,7 +119,11 @@ package struct OutboundFrames {
     }
 
     /// Reuses the buffer of frames that have been sent.
-    mutating func reuse(_ sent: consuming ByteBuffer) { if frameStarts.isEmpty { buffer = sent } }
+    mutating func reuse(_ sent: consuming ByteBuffer) {
+        if frameStarts.isEmpty {
+            buffer = sent
+        }
+    }
 
     private static func writeHeaders(into buffer: inout ByteBuffer, _ frameStarts: [Int], _ hlc: UInt64) {
         for (index, start) in frameStarts.enumerated() {
@@ -107,9 +139,12 @@ package struct OutboundFrames {
         if buffer.readableBytes >= Self.blockBytes {
             fullBytes += buffer.readableBytes
             fullBlocks.append(Block(buffer: buffer, frameStarts: frameStarts))
-            (buffer, frameStarts) = (ByteBuffer(), [])
+            buffer = ByteBuffer()
+            frameStarts = []
         }
-        if frameStarts.isEmpty { buffer.clear(minimumCapacity: capacityHint) }
+        if frameStarts.isEmpty {
+            buffer.clear(minimumCapacity: capacityHint)
+        }
         if frameStarts.isEmpty || buffer.writerIndex - frameStart + count > WireLimits.frameBytesTarget
             || frameItems >= WireLimits.frameItemsTarget
         {

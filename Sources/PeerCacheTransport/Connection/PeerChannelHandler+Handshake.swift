@@ -10,11 +10,15 @@ extension PeerChannelHandler {
         while true {
             switch phase {
             case .dialing(var handshake):
-                if handshakeBytes.readableBytesView.starts(with: "HTTP/".utf8) { return fail(.foreign(.http), context) }
+                if handshakeBytes.readableBytesView.starts(with: "HTTP/".utf8) {
+                    return fail(.foreign(.http), context)
+                }
                 guard let answer = handshakeBytes.readBytes(length: HandshakeSize.answer) else { return }
                 do throws(HandshakeError) {
                     let (finish, result) = try handshake.handle(answer: answer)
-                    if transport.isSelfDial(id, result.peer) { return fail(.foreign(.isSelf), context) }
+                    if transport.isSelfDial(id, result.peer) {
+                        return fail(.foreign(.isSelf), context)
+                    }
                     completeHandshake(result, sending: finish, context)
                 } catch {
                     return fail(.foreign(ForeignReason(error)), context)
@@ -25,20 +29,27 @@ extension PeerChannelHandler {
                     return fail(.foreign(.encryption), context)
                 }
                 guard let hello = handshakeBytes.readBytes(length: HandshakeSize.hello) else { return }
-                if let refusal = handshake.refusal(of: hello) { return refuse(refusal, context) }
+                if let refusal = handshake.refusal(of: hello) {
+                    return refuse(refusal, context)
+                }
                 let host = context.remoteAddress?.ipAddress ?? ""
-                guard !handshake.needsKeyAgreement || transport.allowsKeyAgreement(with: host) else { return fail(.timedOut, context) }
+                guard !handshake.needsKeyAgreement || transport.allowsKeyAgreement(with: host) else {
+                    return fail(.timedOut, context)
+                }
                 switch handshake.handle(hello: hello) {
                 case .answer(let answer):
                     transport.recordHello(hello)
                     // Set the phase before writing. A failed write sets the phase to `.ended` at once, and we must not overwrite that.
                     phase = .listening(handshake, hasAnswered: true)
                     write(answer, context)
-                case let step: return refuse(step, context)
+                case let step:
+                    return refuse(step, context)
                 }
             case .listening(var handshake, hasAnswered: true):
                 guard let finish = handshakeBytes.readBytes(length: HandshakeSize.finish) else { return }
-                do throws(HandshakeError) { completeHandshake(try handshake.handle(finish: finish), sending: [], context) } catch {
+                do throws(HandshakeError) {
+                    completeHandshake(try handshake.handle(finish: finish), sending: [], context)
+                } catch {
                     return fail(.foreign(ForeignReason(error)), context)
                 }
             case .hello, .open, .ended:
@@ -80,7 +91,9 @@ extension PeerChannelHandler {
     }
 
     private func refuse(_ step: ListenerStep, _ context: ChannelHandlerContext) {
-        if case .refuse(let answer, _) = step { write(answer, context) }
+        if case .refuse(let answer, _) = step {
+            write(answer, context)
+        }
         fail(.foreign(.secret), context)
     }
 
@@ -89,23 +102,31 @@ extension PeerChannelHandler {
     }
 
     private func fail(_ evidence: Outcome, _ context: ChannelHandlerContext) {
-        if self.outcome == nil { self.outcome = evidence }
+        if self.outcome == nil {
+            self.outcome = evidence
+        }
         context.close(promise: nil)
     }
 
     /// Sends a goodbye with the reason and closes the channel. Only authenticated peers receive a goodbye.
     func fail(_ evidence: Outcome, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
-        if self.outcome == nil { self.outcome = evidence }
+        if self.outcome == nil {
+            self.outcome = evidence
+        }
         isClosing = true
         if let connection {
             transport.directory.retire(connection.id)
             return connection.close(goodbye)
         }
-        guard case .hello(_, let sealer) = phase else { return context.close(promise: nil) }
+        guard case .hello(_, let sealer) = phase else {
+            return context.close(promise: nil)
+        }
         var frames = OutboundFrames()
         frames.append(goodbye)
         context.channel.close(
-            after: sealer.number(frames.take(hlc: transport.clock.reading())).sealed(), within: transport.limits.goodbyeTimeout)
+            after: sealer.number(frames.take(hlc: transport.clock.reading())).sealed(),
+            within: transport.limits.goodbyeTimeout
+        )
     }
 
     func handleHello(_ hello: WireHello, after result: HandshakeResult, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
@@ -126,25 +147,43 @@ extension PeerChannelHandler {
             guard case .hello = phase else { return }  // A failed write ends the connection.
         }
         let role = result.role
-        guard transport.acceptsDevelopmentScope(of: hello, role: role) else { return fail(.foreign(.cluster), context) }
-        guard hello.settings == transport.localHello.settings else { return fail(.foreign(.settings), context) }
+        guard transport.acceptsDevelopmentScope(of: hello, role: role) else {
+            return fail(.foreign(.cluster), context)
+        }
+        guard hello.settings == transport.localHello.settings else {
+            return fail(.foreign(.settings), context)
+        }
         guard role == .observer || !transport.configuration.otherRegions.contains(hello.record.region) else {
             return fail(.foreign(.region), context)
         }
         let delay = max(0, ClusterClock.monotonicNanoseconds - connectedAt) / 1_000_000
         switch transport.compareClock(hello, reading: helloReading, delay: UInt64(delay)) {
-        case .accepted: break
-        case .mustRestart: return fail(.timedOut, sending: .idle, context)
+        case .accepted:
+            break
+        case .mustRestart:
+            return fail(.timedOut, sending: .idle, context)
         case .rejected:
             // The membership protocol learns the outcome of outbound handshakes only, so report the skew of an inbound one here.
-            if GossipMachine.isInbound(id) { transport.membership?.handle(.clockSkew(hello.record.address)) }
+            if GossipMachine.isInbound(id) {
+                transport.membership?.handle(.clockSkew(hello.record.address))
+            }
             return fail(.foreign(.clock), sending: .clockSkew, context)
         }
-        guard role == .peer || transport.admitObserver() else { return fail(.foreign(.settings), sending: .idle, context) }
+        guard role == .peer || transport.admitObserver() else {
+            return fail(.foreign(.settings), sending: .idle, context)
+        }
         timeout?.cancel()
         let connection = PeerConnection(
-            id: id, record: hello.record, role: role, channel: context.channel, sealer: sealer, usesTLS: transport.usesTLS,
-            direct: transport.makeDirectSocket(for: context.channel), clock: transport.clock, limits: transport.limits)
+            id: id,
+            record: hello.record,
+            role: role,
+            channel: context.channel,
+            sealer: sealer,
+            usesTLS: transport.usesTLS,
+            direct: transport.makeDirectSocket(for: context.channel),
+            clock: transport.clock,
+            limits: transport.limits
+        )
         phase = .open(connection)
         scheduleSweep(of: connection, context.eventLoop)
         transport.requestHandler.opened(connection)
@@ -163,7 +202,9 @@ extension PeerChannelHandler {
             let now = ClusterClock.monotonicNanoseconds
             connection.sweep(nowNanoseconds: now)
             handler.value.assembly.expire(nowNanoseconds: now)
-            if case .open = handler.value.phase { handler.value.scheduleSweep(of: connection, eventLoop) }
+            if case .open = handler.value.phase {
+                handler.value.scheduleSweep(of: connection, eventLoop)
+            }
         }
     }
 }

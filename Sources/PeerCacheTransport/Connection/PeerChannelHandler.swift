@@ -61,28 +61,39 @@ final class PeerChannelHandler: ChannelInboundHandler {
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
         timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
             // Report a timeout, because a refusal would suggest a crash. A paused peer's kernel still accepts connections.
-            if handler.value.outcome == nil { handler.value.outcome = .timedOut }
+            if handler.value.outcome == nil {
+                handler.value.outcome = .timedOut
+            }
             channel.close(promise: nil)
         }
-        if case .dialing(let handshake) = phase { write(handshake.hello, context) }
+        if case .dialing(let handshake) = phase {
+            write(handshake.hello, context)
+        }
         context.fireChannelActive()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isClosing { return }
+        if isClosing {
+            return
+        }
         var bytes = unwrapInboundIn(data)
         switch phase {
-        case .dialing, .listening: processHandshake(&bytes, context)
-        case .hello, .open: break
-        case .ended: return
+        case .dialing, .listening:
+            processHandshake(&bytes, context)
+        case .hello, .open:
+            break
+        case .ended:
+            return
         }
         switch phase {
         case .open(let connection):
             connection.readStarted()
             connection.traffic.add(received: bytes.readableBytes)
             readFrames(bytes, context)
-        case .hello: readFrames(bytes, context)
-        default: break
+        case .hello:
+            readFrames(bytes, context)
+        default:
+            break
         }
     }
 
@@ -100,7 +111,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         // Do not record a TLS error on an established connection. The peer's address would be marked as foreign, which means that it does
         // not belong to this cluster.
-        if outcome == nil, !(error is TLSRejection && connection != nil) { outcome = Outcome(error) }
+        if outcome == nil, !(error is TLSRejection && connection != nil) {
+            outcome = Outcome(error)
+        }
         context.close(promise: nil)
     }
 
@@ -118,7 +131,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .dialing, .listening, .hello:
             // The connection was accepted, but closed or reset before the handshake finished.
             transport.ended(id, nil, outcome == .resetByPeer ? .refused : outcome ?? .refused)
-        case .ended: break
+        case .ended:
+            break
         }
         context.fireChannelInactive()
     }
@@ -135,13 +149,21 @@ final class PeerChannelHandler: ChannelInboundHandler {
         do throws(WireError) {
             while let frame = try splitter.next() {
                 try read(frame, context)
-                if isClosing { return }
-                if case .ended = phase { return }
+                if isClosing {
+                    return
+                }
+                if case .ended = phase {
+                    return
+                }
                 // Both sides close after a goodbye, so any later frames are ignored.
-                if outcome != nil { return context.close(promise: nil) }
+                if outcome != nil {
+                    return context.close(promise: nil)
+                }
             }
         } catch {
-            if case .ended = phase { return }
+            if case .ended = phase {
+                return
+            }
             transport.refusedFrame(error, from: connection)
             fail(connection == nil ? .timedOut : .closedByPeer(.protocolError), sending: .protocolError, context)
         }
@@ -150,17 +172,27 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private func read(_ frame: ByteBuffer, _ context: ChannelHandlerContext) throws(WireError) {
         let result: Result<Void, WireError> = frame.withUnsafeReadableBytes { bytes in
             var isClockAccepted = true
-            if let reading = WireDecoder.clock(of: bytes) { isClockAccepted = accepts(reading) }
+            if let reading = WireDecoder.clock(of: bytes) {
+                isClockAccepted = accepts(reading)
+            }
             var failure: WireError?
             do throws(WireError) {
                 try decoder.decode(bytes) { message in
                     guard failure == nil else { return }
-                    do throws(WireError) { try handle(message, context) } catch { failure = error }
+                    do throws(WireError) {
+                        try handle(message, context)
+                    } catch {
+                        failure = error
+                    }
                 }
-            } catch { return .failure(error) }
+            } catch {
+                return .failure(error)
+            }
             // The peer's clock has jumped ahead of ours since the handshake, which means that one of the hosts was suspended. Close the
             // connection, so that the next handshake compares the clocks again.
-            if !isClockAccepted, connection != nil, failure == nil { fail(.closedByPeer(.idle), sending: .idle, context) }
+            if !isClockAccepted, connection != nil, failure == nil {
+                fail(.closedByPeer(.idle), sending: .idle, context)
+            }
             return failure.map { .failure($0) } ?? .success(())
         }
         try result.get()
@@ -175,7 +207,13 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return transport.clock.merge(reading)
     }
 
-    var connection: PeerConnection? { if case .open(let connection) = phase { connection } else { nil } }
+    var connection: PeerConnection? {
+        if case .open(let connection) = phase {
+            connection
+        } else {
+            nil
+        }
+    }
 
     private func handle(_ message: WireMessage, _ context: ChannelHandlerContext) throws(WireError) {
         if case .hello(let result, let sealer) = phase {
@@ -183,20 +221,30 @@ final class PeerChannelHandler: ChannelInboundHandler {
             return handleHello(hello, after: result, sealer, context)
         }
         guard let connection, !isClosing else { return }
-        if connection.role == .observer { try checkObserver(message) }
+        if connection.role == .observer {
+            try checkObserver(message)
+        }
         switch message {
-        case .hello: throw .misplacedHello
-        case .request(let request): receive(request, connection)
-        case .unknownRequest(let id): reject(id, .unsupported, connection)
-        case .response(let response): receive(response, connection)
-        case .chunk(let id, let isResponse, let bytes): try receiveChunk(id, isResponse: isResponse, bytes, connection)
-        case .chunksAcknowledged(let chunks): connection.chunksAcknowledged(chunks)
+        case .hello:
+            throw .misplacedHello
+        case .request(let request):
+            receive(request, connection)
+        case .unknownRequest(let id):
+            reject(id, .unsupported, connection)
+        case .response(let response):
+            receive(response, connection)
+        case .chunk(let id, let isResponse, let bytes):
+            try receiveChunk(id, isResponse: isResponse, bytes, connection)
+        case .chunksAcknowledged(let chunks):
+            connection.chunksAcknowledged(chunks)
         case .cancel(let id):
             assembly.cancel(id: id)
             connection.drop(response: id)
             transport.requestHandler.cancelled(requestID: id, on: connection)
-        case .invalidation(let invalidation): transport.requestHandler.invalidated(invalidation, by: connection.peer)
-        case .gossip(let gossip): transport.received(gossip, on: connection)
+        case .invalidation(let invalidation):
+            transport.requestHandler.invalidated(invalidation, by: connection.peer)
+        case .gossip(let gossip):
+            transport.received(gossip, on: connection)
         case .goodbye(let goodbye):
             if goodbye == .duplicate {
                 isDuplicate = true
@@ -218,13 +266,21 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 .change, .keys,
                 .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
                 break
-            case .lock, .unlock, .validate: break
-            case .take: break
-            case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads, .renewNear, .publish: throw .forbidden
+            case .lock, .unlock, .validate:
+                break
+            case .take:
+                break
+            case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads, .renewNear, .publish:
+                throw .forbidden
             }
-        case .gossip(let gossip): if !GossipMachine.isAllowedFromObserver(gossip) { throw .forbidden }
-        case .invalidation: throw .forbidden
-        case .hello, .unknownRequest, .response, .chunk, .chunksAcknowledged, .cancel, .goodbye: break
+        case .gossip(let gossip):
+            if !GossipMachine.isAllowedFromObserver(gossip) {
+                throw .forbidden
+            }
+        case .invalidation:
+            throw .forbidden
+        case .hello, .unknownRequest, .response, .chunk, .chunksAcknowledged, .cancel, .goodbye:
+            break
         }
     }
 
@@ -237,35 +293,55 @@ final class PeerChannelHandler: ChannelInboundHandler {
             }
             transport.requestHandler.handle(request, on: connection)
             requestsRead += 1
-            if requestsRead.isMultiple(of: Self.responsesPerFlush) { connection.flush() }
+            if requestsRead.isMultiple(of: Self.responsesPerFlush) {
+                connection.flush()
+            }
             return
         }
-        guard request.chunkedBytes <= UInt64(transport.limits.valueBytesMax) else { return reject(request.id, .valueTooLarge, connection) }
+        guard request.chunkedBytes <= UInt64(transport.limits.valueBytesMax) else {
+            return reject(request.id, .valueTooLarge, connection)
+        }
         let isAccepted = assembly.begin(
-            id: request.id, header: .request(StoredRequest(request)), bytes: request.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds)
-        if !isAccepted { reject(request.id, .overloaded, connection) }
+            id: request.id,
+            header: .request(StoredRequest(request)),
+            bytes: request.chunkedBytes,
+            nowNanoseconds: ClusterClock.monotonicNanoseconds
+        )
+        if !isAccepted {
+            reject(request.id, .overloaded, connection)
+        }
     }
 
     private func receive(_ wire: WireResponse, _ connection: PeerConnection) {
-        guard wire.chunkedBytes > 0 else { return connection.complete(wire.id, .success(PeerResponse(wire))) }
+        guard wire.chunkedBytes > 0 else {
+            return connection.complete(wire.id, .success(PeerResponse(wire)))
+        }
         // Do not buffer a value that no caller is waiting for.
         guard connection.isAwaitingResponse(wire.id) else { return }
         // Drop incomplete responses whose callers have given up, because the sender no longer counts them against its memory budget.
         assembly.dropResponses { !connection.isAwaitingResponse($0) }
         let isAccepted = assembly.begin(
-            id: wire.id, header: .response(PeerResponse(wire).withoutContent()), bytes: wire.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds)
-        if !isAccepted { connection.complete(wire.id, .failure(.overloaded)) }
+            id: wire.id,
+            header: .response(PeerResponse(wire).withoutContent()),
+            bytes: wire.chunkedBytes,
+            nowNanoseconds: ClusterClock.monotonicNanoseconds
+        )
+        if !isAccepted {
+            connection.complete(wire.id, .failure(.overloaded))
+        }
     }
 
     private func receiveChunk(
-        _ id: UInt64, isResponse: Bool, _ bytes: UnsafeRawBufferPointer, _ connection: PeerConnection
+        _ id: UInt64,
+        isResponse: Bool,
+        _ bytes: UnsafeRawBufferPointer,
+        _ connection: PeerConnection
     ) throws(WireError) {
         connection.acknowledgeChunk()
         guard let complete = try assembly.add(bytes, id: id, isResponse: isResponse) else { return }
         switch complete.header {
-        case .request(let stored): stored.withRequest(value: complete.value) { transport.requestHandler.handle($0, on: connection) }
+        case .request(let stored):
+            stored.withRequest(value: complete.value) { transport.requestHandler.handle($0, on: connection) }
         case .response(var response):
             response.value = complete.value
             connection.complete(complete.id, .success(response))
@@ -273,6 +349,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     private func reject(_ id: UInt64, _ status: ResponseStatus, _ connection: PeerConnection) {
-        if id != 0 { connection.respond(WireResponse(id: id, status: status)) }
+        if id != 0 {
+            connection.respond(WireResponse(id: id, status: status))
+        }
     }
 }

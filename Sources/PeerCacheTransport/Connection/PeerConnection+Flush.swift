@@ -21,19 +21,25 @@ extension PeerConnection {
     package var requestsInFlight: Int { state.withLock { $0.table.count } }
 
     func beginFlush(_ state: inout State) -> Bool {
-        if state.isFlushScheduled { return false }
+        if state.isFlushScheduled {
+            return false
+        }
         state.isFlushScheduled = true
         return true
     }
 
-    func scheduleFlush() { channel.eventLoop.execute { self.flush() } }
+    func scheduleFlush() {
+        channel.eventLoop.execute { self.flush() }
+    }
 
     /// The maximum number of requests in flight for direct writes. With more requests, batching on the event loop is cheaper.
     private static let directCallsMax = 2
     /// The maximum size of a direct write. It is small because the lock is held during the write.
     private static let directBytesMax = 16 * 1024
 
-    private func hasFewCalls(_ state: borrowing State) -> Bool { max(state.table.count, state.responsesRead) <= Self.directCallsMax }
+    private func hasFewCalls(_ state: borrowing State) -> Bool {
+        max(state.table.count, state.responsesRead) <= Self.directCallsMax
+    }
 
     /// Writes to the socket from the calling thread if few requests are in flight. This avoids waking the event loop. The caller must hold
     /// the lock, so that frames stay in order. Returns `true` if nothing is left to flush.
@@ -67,7 +73,9 @@ extension PeerConnection {
                 guard isWritable, !state.isClosed else {
                     // `writabilityChanged` will resume the flush. Keep the flag set, so that senders do not wake the event loop meanwhile.
                     state.isFlushScheduled = true
-                    if state.stalledSince == nil { state.stalledSince = ClusterClock.monotonicNanoseconds }
+                    if state.stalledSince == nil {
+                        state.stalledSince = ClusterClock.monotonicNanoseconds
+                    }
                     return (nil, nil, false)
                 }
                 state.stalledSince = nil
@@ -88,14 +96,25 @@ extension PeerConnection {
             }
             // The lock has been released, but direct writes cannot overtake these bytes while `mayHaveBufferedBytes` is set. `take()`
             // leaves each buffer uniquely referenced, so that it can be encrypted in place.
-            let gossip = urgent.take()?.sealed(), bytes = block.take()?.sealed()
+            let gossip = urgent.take()?.sealed()
+            let bytes = block.take()?.sealed()
             traffic.add(sent: (gossip?.readableBytes ?? 0) + (bytes?.readableBytes ?? 0))
             if let gossip {
-                if bytes == nil { channel.writeAndFlush(gossip, promise: nil) } else { channel.write(gossip, promise: nil) }
+                if bytes == nil {
+                    channel.writeAndFlush(gossip, promise: nil)
+                } else {
+                    channel.write(gossip, promise: nil)
+                }
             }
-            if let bytes { channel.writeAndFlush(bytes, promise: nil) }
-            if shouldAdmit { grantReservations() }
-            if !hasMore { return }
+            if let bytes {
+                channel.writeAndFlush(bytes, promise: nil)
+            }
+            if shouldAdmit {
+                grantReservations()
+            }
+            if !hasMore {
+                return
+            }
         }
     }
 
@@ -103,9 +122,13 @@ extension PeerConnection {
 
     /// Removes and returns the data that must be sent first: the rest of a partial direct write, chunk acknowledgements and gossip.
     private func takeUrgent(_ state: inout State) -> NumberedFrames? {
-        if state.gossip.isEmpty, state.chunksAcknowledged == 0 { return state.partialWrite.take().map { NumberedFrames(ready: $0) } }
+        if state.gossip.isEmpty, state.chunksAcknowledged == 0 {
+            return state.partialWrite.take().map { NumberedFrames(ready: $0) }
+        }
         var frames = OutboundFrames()
-        if state.chunksAcknowledged > 0 { frames.append(acknowledgedChunks: state.chunksAcknowledged) }
+        if state.chunksAcknowledged > 0 {
+            frames.append(acknowledgedChunks: state.chunksAcknowledged)
+        }
         state.chunksAcknowledged = 0
         state.gossip.move(to: &frames)
         var urgent = sealer.number(frames.take(hlc: clock.reading()))
@@ -114,14 +137,20 @@ extension PeerConnection {
     }
 
     /// Must be called on the event loop.
-    func writabilityChanged() { if channel.isWritable { flush() } }
+    func writabilityChanged() {
+        if channel.isWritable {
+            flush()
+        }
+    }
 
     /// Rejects new requests and closes the connection with a goodbye. For `.duplicate`, both sides first wait up to ten seconds for pending
     /// responses. For other goodbyes, pending requests fail at once and the connection closes within ``ConnectionLimits/goodbyeTimeout``.
     package func close(_ goodbye: Goodbye) {
         guard goodbye == .duplicate else {
             let waiters: ([PendingCall], Deque<PendingReservation>)? = state.withLock { state in
-                if state.closeState.isFinal { return nil }
+                if state.closeState.isFinal {
+                    return nil
+                }
                 state.closeState.isFinal = true
                 state.closeState.deadline = ClusterClock.monotonicNanoseconds &+ limits.goodbyeTimeout.nanosecondsSaturating
                 state.closeState.hasSentGoodbye = true
@@ -148,14 +177,22 @@ extension PeerConnection {
     func advanceClose() {
         let now = ClusterClock.monotonicNanoseconds
         let (sendsGoodbye, shouldClose): (Bool, Bool) = state.withLock { state in
-            guard let deadline = state.closeState.deadline, !state.isClosed else { return (false, false) }
+            guard let deadline = state.closeState.deadline, !state.isClosed else {
+                return (false, false)
+            }
             let isIdle = state.table.count == 0 && state.frames.isEmpty && state.gossip.isEmpty && state.budget.isEmpty
             let sendsGoodbye = isIdle && !state.closeState.hasSentGoodbye
-            if sendsGoodbye { state.closeState.hasSentGoodbye = true }
+            if sendsGoodbye {
+                state.closeState.hasSentGoodbye = true
+            }
             return (sendsGoodbye, now >= deadline || (state.closeState.hasSentGoodbye && state.closeState.hasReceivedGoodbye))
         }
-        if sendsGoodbye, let last = lastFrame(.duplicate) { channel.writeAndFlush(last, promise: nil) }
-        if shouldClose { channel.close(promise: nil) }
+        if sendsGoodbye, let last = lastFrame(.duplicate) {
+            channel.writeAndFlush(last, promise: nil)
+        }
+        if shouldClose {
+            channel.close(promise: nil)
+        }
     }
 
     private func lastFrame(_ goodbye: Goodbye) -> ByteBuffer? {

@@ -21,6 +21,7 @@ extension PeerConnection {
         case call(UInt64)
         case response(UInt64)
     }
+
     struct PendingReservation {
         let id: ReservationID
         let bytes: Int
@@ -43,7 +44,9 @@ extension PeerConnection {
         var retainedBytes: Int { waiting.reduce(0) { $1.isRetainedByQueue ? $0 + $1.bytes : $0 } }
 
         /// Whether `additional` bytes fit into the budget. If no memory is in use, a value of any size fits.
-        func fits(_ additional: Int, in bytesMax: Int) -> Bool { bytes == 0 || bytes + additional <= bytesMax }
+        func fits(_ additional: Int, in bytesMax: Int) -> Bool {
+            bytes == 0 || bytes + additional <= bytesMax
+        }
 
         mutating func take(_ reservationID: ReservationID) -> PendingReservation? {
             waiting.firstIndex { $0.id == reservationID }.map { waiting.remove(at: $0) }
@@ -51,10 +54,14 @@ extension PeerConnection {
 
         /// Removes and returns expired reservations. If abandoned reservations exceed `abandonedBytesMax`, the oldest are removed too.
         mutating func removeExpired(nowNanoseconds: Int64, abandonedBytesMax: Int) -> [PendingReservation] {
-            var expired: [PendingReservation] = [], kept = Deque<PendingReservation>(), abandonedBytes = 0
+            var expired: [PendingReservation] = []
+            var kept = Deque<PendingReservation>()
+            var abandonedBytes = 0
             for reservation in waiting.reversed() {
                 let wasAbandoned = reservation.isAbandoned?() == true
-                if wasAbandoned { abandonedBytes += reservation.bytes }
+                if wasAbandoned {
+                    abandonedBytes += reservation.bytes
+                }
                 if reservation.deadlineNanoseconds <= nowNanoseconds || (wasAbandoned && abandonedBytes > abandonedBytesMax) {
                     expired.append(reservation)
                 } else {
@@ -72,7 +79,10 @@ extension PeerConnection {
     ///   - isAbandoned: Returns whether the caller has stopped waiting. See the async `call` method.
     /// - Returns: `nil` if the memory is reserved, or else the reason why the value cannot be sent.
     func reserveForRequest(
-        for bytes: Int, isRetainedByQueue: Bool, isAbandoned: (@Sendable () -> Bool)?, deadlineNanoseconds: Int64
+        for bytes: Int,
+        isRetainedByQueue: Bool,
+        isAbandoned: (@Sendable () -> Bool)?,
+        deadlineNanoseconds: Int64
     ) async -> PeerCallError? {
         let reservationID = state.withLock { state in
             state.lastTransferID &+= 1
@@ -82,12 +92,18 @@ extension PeerConnection {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<PeerCallError?, Never>) in
                 enqueueReservation(
                     PendingReservation(
-                        id: reservationID, bytes: bytes, isRetainedByQueue: isRetainedByQueue, isAbandoned: isAbandoned,
+                        id: reservationID,
+                        bytes: bytes,
+                        isRetainedByQueue: isRetainedByQueue,
+                        isAbandoned: isAbandoned,
                         deadlineNanoseconds: deadlineNanoseconds
                     ) {
                         continuation.resume(returning: $0)
-                    })
-                if Task.isCancelled { cancelReservation(reservationID) }
+                    }
+                )
+                if Task.isCancelled {
+                    cancelReservation(reservationID)
+                }
             }
         } onCancel: {
             cancelReservation(reservationID)
@@ -101,23 +117,39 @@ extension PeerConnection {
         enqueueReservation(
             PendingReservation(id: .response(id), bytes: bytes, isRetainedByQueue: isRetainedByQueue, deadlineNanoseconds: .max) {
                 switch $0 {
-                case nil: body()
-                case .overloaded: self.respond(WireResponse(id: id, status: .overloaded))
-                default: break
+                case nil:
+                    body()
+                case .overloaded:
+                    self.respond(WireResponse(id: id, status: .overloaded))
+                default:
+                    break
                 }
-            })
+            }
+        )
     }
 
     private func enqueueReservation(_ reservation: PendingReservation) {
         let refusal: PeerCallError? = state.withLock { state in
-            if state.isClosed { return .unreachable }
-            if case .call = reservation.id, state.closeState.deadline != nil { return .unreachable }
-            if state.budget.waiting.count >= limits.requestsMax { return .overloaded }
-            if reservation.isRetainedByQueue, state.budget.retainedBytes + reservation.bytes > limits.largeBytesMax { return .overloaded }
+            if state.isClosed {
+                return .unreachable
+            }
+            if case .call = reservation.id, state.closeState.deadline != nil {
+                return .unreachable
+            }
+            if state.budget.waiting.count >= limits.requestsMax {
+                return .overloaded
+            }
+            if reservation.isRetainedByQueue, state.budget.retainedBytes + reservation.bytes > limits.largeBytesMax {
+                return .overloaded
+            }
             state.budget.waiting.append(reservation)
             return nil
         }
-        if let refusal { reservation.completion(refusal) } else { grantReservations() }
+        if let refusal {
+            reservation.completion(refusal)
+        } else {
+            grantReservations()
+        }
     }
 
     /// Releases a reservation. Call this even if the value was enqueued. `enqueue` adds the value to the budget again, so it would
@@ -152,11 +184,15 @@ extension PeerConnection {
     /// Stops sending a large response because the peer has cancelled the request.
     func drop(response id: UInt64) {
         let (reservation, isSending): (PendingReservation?, Bool) = state.withLock { state in
-            if state.budget.isEmpty { return (nil, false) }
+            if state.budget.isEmpty {
+                return (nil, false)
+            }
             return (state.budget.take(.response(id)), stopSending(id, isResponse: true, &state))
         }
         reservation?.completion(.cancelled)
-        if reservation != nil || isSending { grantReservations() }
+        if reservation != nil || isSending {
+            grantReservations()
+        }
     }
 
     /// Stops sending a value that no caller is waiting for. The lock must be held.
@@ -182,14 +218,17 @@ extension PeerConnection {
     func appendChunk(_ state: inout State) -> Bool {
         guard state.window.isOpen, !state.largeValues.isEmpty else { return false }
         let index = state.largeValues.firstIndex { $0.isResponse != state.lastChunkWasResponse } ?? 0
-        let (id, isResponse) = (state.largeValues[index].id, state.largeValues[index].isResponse)
+        let id = state.largeValues[index].id
+        let isResponse = state.largeValues[index].isResponse
         state.lastChunkWasResponse = isResponse
         let count = min(state.largeValues[index].unsent.readableBytes, WireLimits.chunkBytes)
         if let chunk = state.largeValues[index].unsent.readSlice(length: count) {
             state.window.sent(at: ClusterClock.monotonicNanoseconds, isFullSize: count == WireLimits.chunkBytes)
             chunk.withUnsafeReadableBytes { state.frames.append(chunk: $0, id: id, isResponse: isResponse) }
         }
-        if state.largeValues[index].unsent.readableBytes > 0 { return false }
+        if state.largeValues[index].unsent.readableBytes > 0 {
+            return false
+        }
         state.budget.bytes -= state.largeValues.remove(at: index).bytes
         return true
     }

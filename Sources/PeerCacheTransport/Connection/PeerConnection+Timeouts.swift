@@ -22,8 +22,12 @@ extension PeerConnection {
     }
 
     func failWaiters(_ waiting: (calls: [PendingCall], reservations: Deque<PendingReservation>)) {
-        for call in waiting.calls { call.resume(returning: .failure(.closed)) }
-        for reservation in waiting.reservations { reservation.completion(.unreachable) }
+        for call in waiting.calls {
+            call.resume(returning: .failure(.closed))
+        }
+        for reservation in waiting.reservations {
+            reservation.completion(.unreachable)
+        }
     }
 
     /// Fails requests that have timed out, and closes the connection if it is making no progress.
@@ -33,7 +37,10 @@ extension PeerConnection {
             state.unansweredNanoseconds = state.silence.map { nowNanoseconds - $0.probedAt } ?? 0
             state.isUnresponsive = state.unansweredNanoseconds > timeout * 3 / 5 && nowNanoseconds - state.lastReceivedNanoseconds > timeout
             let expired = state.table.takeExpired(
-                nowNanoseconds: nowNanoseconds, sentBefore: state.isUnresponsive ? nowNanoseconds - timeout : .min, silence: state.silence)
+                nowNanoseconds: nowNanoseconds,
+                sentBefore: state.isUnresponsive ? nowNanoseconds - timeout : .min,
+                silence: state.silence
+            )
             for (id, _) in expired {
                 state.frames.append(cancel: id)
                 stopSending(id, isResponse: false, &state)
@@ -43,10 +50,20 @@ extension PeerConnection {
             let expiredReservations = state.budget.removeExpired(nowNanoseconds: nowNanoseconds, abandonedBytesMax: limits.largeBytesMax)
             return (expired, expiredReservations, isStalled, sendLivenessProbe(&state, nowNanoseconds))
         }
-        for reservation in expiredReservations { reservation.completion(.overloaded) }
-        if !expiredReservations.isEmpty || !expired.isEmpty { grantReservations() }
-        for (_, waiter) in expired { waiter.resume(returning: .failure(.timedOut)) }
-        if isStalled { giveUp() } else if !expired.isEmpty || shouldProbe { flush() }
+        for reservation in expiredReservations {
+            reservation.completion(.overloaded)
+        }
+        if !expiredReservations.isEmpty || !expired.isEmpty {
+            grantReservations()
+        }
+        for (_, waiter) in expired {
+            waiter.resume(returning: .failure(.timedOut))
+        }
+        if isStalled {
+            giveUp()
+        } else if !expired.isEmpty || shouldProbe {
+            flush()
+        }
         advanceClose()
     }
 

@@ -81,8 +81,15 @@ package final class PeerConnection: Sendable {
 
     /// Must be called on the event loop.
     init(
-        id: ConnectionID, record: MemberRecord, role: PeerRole = .peer, channel: any Channel, sealer: FrameSealer?, usesTLS: Bool,
-        direct: DirectSocket? = nil, clock: ClusterClock, limits: ConnectionLimits
+        id: ConnectionID,
+        record: MemberRecord,
+        role: PeerRole = .peer,
+        channel: any Channel,
+        sealer: FrameSealer?,
+        usesTLS: Bool,
+        direct: DirectSocket? = nil,
+        clock: ClusterClock,
+        limits: ConnectionLimits
     ) {
         self.id = id
         self.peer = record.id
@@ -95,8 +102,12 @@ package final class PeerConnection: Sendable {
         self.limits = limits
         state = Lock(
             State(
-                frames: OutboundFrames(), table: RequestTable(countMax: limits.requestsMax),
-                directSocket: direct, lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds))
+                frames: OutboundFrames(),
+                table: RequestTable(countMax: limits.requestsMax),
+                directSocket: direct,
+                lastReceivedNanoseconds: ClusterClock.monotonicNanoseconds
+            )
+        )
     }
 
     /// Whether the traffic is unencrypted, which means that anyone on the network can read it.
@@ -121,17 +132,31 @@ package final class PeerConnection: Sendable {
     ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
     ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
     package func call(
-        nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds, deadlineNanoseconds: Int64, large: ByteBuffer? = nil,
-        mustSend: Bool = false, ignoresCancellation: Bool = false, isAbandoned: (@Sendable () -> Bool)? = nil,
-        failsFastIfUnresponsive: Bool = false, silenceLimit: Int64? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void
+        nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds,
+        deadlineNanoseconds: Int64,
+        large: ByteBuffer? = nil,
+        mustSend: Bool = false,
+        ignoresCancellation: Bool = false,
+        isAbandoned: (@Sendable () -> Bool)? = nil,
+        failsFastIfUnresponsive: Bool = false,
+        silenceLimit: Int64? = nil,
+        _ encode: (UInt64, inout OutboundFrames) -> Void
     ) async -> Result<PeerResponse, PeerCallError> {
-        if Task.isCancelled, !mustSend, !ignoresCancellation { return .failure(.cancelled) }
+        if Task.isCancelled, !mustSend, !ignoresCancellation {
+            return .failure(.cancelled)
+        }
         if let large {
             // A value with `isAbandoned` has a waiting caller, so it counts against the queue's limit only once it is abandoned.
             let isRetained = mustSend && isAbandoned == nil
             let refusal = await reserveForRequest(
-                for: large.readableBytes, isRetainedByQueue: isRetained, isAbandoned: isAbandoned, deadlineNanoseconds: deadlineNanoseconds)
-            if let refusal { return .failure(refusal) }
+                for: large.readableBytes,
+                isRetainedByQueue: isRetained,
+                isAbandoned: isAbandoned,
+                deadlineNanoseconds: deadlineNanoseconds
+            )
+            if let refusal {
+                return .failure(refusal)
+            }
         }
         // The request ID, or 0 until the request is registered. It is written and read under the lock.
         let registered = Atomic<UInt64>(0)
@@ -139,14 +164,23 @@ package final class PeerConnection: Sendable {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<CallResult, Never>) in
                 let sentAt = large == nil ? nowNanoseconds : ClusterClock.monotonicNanoseconds
                 let (refusal, needsFlush) = register(
-                    .task(continuation), sentAt, deadlineNanoseconds, large, mustSend: mustSend,
-                    failsFastIfUnresponsive: failsFastIfUnresponsive, silenceLimit: silenceLimit.map { SilenceLimit($0, from: sentAt) }
+                    .task(continuation),
+                    sentAt,
+                    deadlineNanoseconds,
+                    large,
+                    mustSend: mustSend,
+                    failsFastIfUnresponsive: failsFastIfUnresponsive,
+                    silenceLimit: silenceLimit.map { SilenceLimit($0, from: sentAt) }
                 ) { id, frames in
                     registered.store(id, ordering: .relaxed)
                     encode(id, &frames)
                 }
-                if let large { releaseReservation(bytes: large.readableBytes) }
-                if needsFlush { scheduleFlush() }
+                if let large {
+                    releaseReservation(bytes: large.readableBytes)
+                }
+                if needsFlush {
+                    scheduleFlush()
+                }
                 if let refusal {
                     continuation.resume(returning: .failure(refusal))
                 } else if Task.isCancelled, !ignoresCancellation {
@@ -154,7 +188,9 @@ package final class PeerConnection: Sendable {
                 }
             }
         } onCancel: {
-            if !ignoresCancellation { giveUp(registered) }
+            if !ignoresCancellation {
+                giveUp(registered)
+            }
         }
     }
 
@@ -164,34 +200,68 @@ package final class PeerConnection: Sendable {
     /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
     ///   bound the number of such requests.
     package func call(
-        nowNanoseconds: Int64, deadlineNanoseconds: Int64, failsFastIfUnresponsive: Bool = false, ignoresRequestLimit: Bool = false,
-        completion: @escaping @Sendable (CallResult) -> Void, _ encode: (UInt64, inout OutboundFrames) -> Void
+        nowNanoseconds: Int64,
+        deadlineNanoseconds: Int64,
+        failsFastIfUnresponsive: Bool = false,
+        ignoresRequestLimit: Bool = false,
+        completion: @escaping @Sendable (CallResult) -> Void,
+        _ encode: (UInt64, inout OutboundFrames) -> Void
     ) {
         let (refusal, needsFlush) = register(
-            .callback(completion), nowNanoseconds, deadlineNanoseconds, nil, failsFastIfUnresponsive: failsFastIfUnresponsive,
-            ignoresRequestLimit: ignoresRequestLimit, encode)
-        if needsFlush { scheduleFlush() }
-        if let refusal { completion(.failure(refusal)) }
+            .callback(completion),
+            nowNanoseconds,
+            deadlineNanoseconds,
+            nil,
+            failsFastIfUnresponsive: failsFastIfUnresponsive,
+            ignoresRequestLimit: ignoresRequestLimit,
+            encode
+        )
+        if needsFlush {
+            scheduleFlush()
+        }
+        if let refusal {
+            completion(.failure(refusal))
+        }
     }
 
     private func register(
-        _ call: PendingCall, _ nowNanoseconds: Int64, _ deadlineNanoseconds: Int64, _ large: ByteBuffer?, mustSend: Bool = false,
-        failsFastIfUnresponsive: Bool = false, silenceLimit: SilenceLimit? = nil, ignoresRequestLimit: Bool = false,
+        _ call: PendingCall,
+        _ nowNanoseconds: Int64,
+        _ deadlineNanoseconds: Int64,
+        _ large: ByteBuffer?,
+        mustSend: Bool = false,
+        failsFastIfUnresponsive: Bool = false,
+        silenceLimit: SilenceLimit? = nil,
+        ignoresRequestLimit: Bool = false,
         _ encode: (UInt64, inout OutboundFrames) -> Void
     ) -> (refusal: PeerCallError?, schedulesFlush: Bool) {
         state.withLock { state in
-            guard !state.isClosed, state.closeState.deadline == nil else { return (.unreachable, false) }
-            if failsFastIfUnresponsive, state.isUnresponsive { return (.timedOut, false) }
-            if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds { return (.timedOut, false) }
+            guard !state.isClosed, state.closeState.deadline == nil else {
+                return (.unreachable, false)
+            }
+            if failsFastIfUnresponsive, state.isUnresponsive {
+                return (.timedOut, false)
+            }
+            if let silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds {
+                return (.timedOut, false)
+            }
             // Backdate the request, so that it fails as soon as the peer becomes unresponsive.
             let sentAt = failsFastIfUnresponsive ? .min : nowNanoseconds
             guard hasRoom(state),
                 let id = state.table.insert(
-                    call, sentNanoseconds: sentAt, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
-                    ignoresLimit: ignoresRequestLimit)
-            else { return (.overloaded, false) }
+                    call,
+                    sentNanoseconds: sentAt,
+                    deadlineNanoseconds: deadlineNanoseconds,
+                    silenceLimit: silenceLimit,
+                    ignoresLimit: ignoresRequestLimit
+                )
+            else {
+                return (.overloaded, false)
+            }
             encode(id, &state.frames)
-            if let large { enqueue(large, id: id, isResponse: false, mustSend: mustSend, &state) }
+            if let large {
+                enqueue(large, id: id, isResponse: false, mustSend: mustSend, &state)
+            }
             return (nil, !sendDirectly(&state) && beginFlush(&state))
         }
     }
@@ -202,12 +272,16 @@ package final class PeerConnection: Sendable {
     package func post(large: ByteBuffer? = nil, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
         let (isQueued, needsFlush): (Bool, Bool) = state.withLock { state in
             // The peer reads nothing after a goodbye.
-            guard !state.isClosed, !state.closeState.hasSentGoodbye, hasRoom(state) else { return (false, false) }
+            guard !state.isClosed, !state.closeState.hasSentGoodbye, hasRoom(state) else {
+                return (false, false)
+            }
             // A large value needs an ID to identify its chunks, even though no response is expected.
             var id: UInt64 = 0
             if let large {
                 // This method cannot wait for a reservation. If any memory is left, accept the value even if it exceeds the budget.
-                guard state.budget.bytes < limits.largeBytesMax else { return (false, false) }
+                guard state.budget.bytes < limits.largeBytesMax else {
+                    return (false, false)
+                }
                 state.lastTransferID &+= 1
                 id = 1 << 63 | state.lastTransferID
                 enqueue(large, id: id, isResponse: false, &state)
@@ -215,7 +289,9 @@ package final class PeerConnection: Sendable {
             encode(id, &state.frames)
             return (true, beginFlush(&state))
         }
-        if needsFlush { scheduleFlush() }
+        if needsFlush {
+            scheduleFlush()
+        }
         return isQueued
     }
 
@@ -224,10 +300,14 @@ package final class PeerConnection: Sendable {
     @discardableResult
     package func post(_ gossip: GossipMessage) -> Int {
         let (dropped, needsFlush): (Int, Bool) = state.withLock { state in
-            guard !state.isClosed, hasRoom(state) || state.stalledSince != nil else { return (1, false) }
+            guard !state.isClosed, hasRoom(state) || state.stalledSince != nil else {
+                return (1, false)
+            }
             return (state.gossip.append(gossip, isStalled: state.stalledSince != nil), beginFlush(&state))
         }
-        if needsFlush { scheduleFlush() }
+        if needsFlush {
+            scheduleFlush()
+        }
         return dropped
     }
 
@@ -237,12 +317,18 @@ package final class PeerConnection: Sendable {
     /// - Parameter large: The value, if it exceeds ``WireLimits/chunkBytes``. Call ``reserve(for:request:isRetainedByQueue:_:)`` first.
     package func respond(_ response: WireResponse, large: ByteBuffer? = nil) {
         let (overflows, needsFlush): (Bool, Bool) = state.withLock { state in
-            guard !state.isClosed else { return (false, false) }
+            guard !state.isClosed else {
+                return (false, false)
+            }
             if hasRoom(state) {
                 state.frames.append(response)
-                if let large { enqueue(large, id: response.id, isResponse: true, &state) }
+                if let large {
+                    enqueue(large, id: response.id, isResponse: true, &state)
+                }
             } else {
-                guard state.frames.byteCount < 2 * limits.outboundBytesMax else { return (true, false) }
+                guard state.frames.byteCount < 2 * limits.outboundBytesMax else {
+                    return (true, false)
+                }
                 let hasValue = large != nil || response.value.count > 0
                 // A `load` response grants the caller a lease. Replacing it with `overloaded` would lose the lease, so drop only the value.
                 var emptyResponse = WireResponse(id: response.id, status: response.status == .load ? .load : .overloaded)
@@ -252,8 +338,12 @@ package final class PeerConnection: Sendable {
             return (false, beginFlush(&state))
         }
         // Closing runs the completions of all pending requests. Do it asynchronously, because the caller may hold a store lock.
-        if overflows { channel.eventLoop.execute { self.giveUp() } }
-        if needsFlush { scheduleFlush() }
+        if overflows {
+            channel.eventLoop.execute { self.giveUp() }
+        }
+        if needsFlush {
+            scheduleFlush()
+        }
     }
 
     /// Closes the connection because the peer is not reading. The membership protocol treats this as a timeout, not as a crash.
@@ -288,7 +378,9 @@ package final class PeerConnection: Sendable {
     }
 
     /// Acknowledges a received chunk with the next write. Must be called on the event loop.
-    func acknowledgeChunk() { state.withLock { $0.chunksAcknowledged &+= 1 } }
+    func acknowledgeChunk() {
+        state.withLock { $0.chunksAcknowledged &+= 1 }
+    }
 
     /// Must be called on the event loop.
     func chunksAcknowledged(_ count: Int) {
@@ -296,7 +388,9 @@ package final class PeerConnection: Sendable {
         state.withLock { $0.window.acknowledged(count, at: now) }
     }
 
-    func isAwaitingResponse(_ id: UInt64) -> Bool { state.withLock { $0.table.isWaiting(id) } }
+    func isAwaitingResponse(_ id: UInt64) -> Bool {
+        state.withLock { $0.table.isWaiting(id) }
+    }
 
     func complete(_ id: UInt64, _ result: CallResult) {
         let waiter = state.withLock { state in
@@ -319,7 +413,9 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    func gossipHandled() { state.withLock { $0.gossipQueued -= 1 } }
+    func gossipHandled() {
+        state.withLock { $0.gossipQueued -= 1 }
+    }
 
     package var isStalled: Bool { state.withLock { $0.stalledSince != nil } }
 
@@ -327,17 +423,25 @@ package final class PeerConnection: Sendable {
     private func giveUp(_ registered: borrowing Atomic<UInt64>) {
         let (waiter, needsFlush, freesBudget) = state.withLock { state in
             let id = registered.load(ordering: .relaxed)
-            guard let waiter = state.table.take(id) else { return (PendingCall?.none, false, false) }
+            guard let waiter = state.table.take(id) else {
+                return (PendingCall?.none, false, false)
+            }
             state.frames.append(cancel: id)
             return (waiter, beginFlush(&state), stopSending(id, isResponse: false, &state))
         }
-        if freesBudget { grantReservations() }
-        if needsFlush { scheduleFlush() }
+        if freesBudget {
+            grantReservations()
+        }
+        if needsFlush {
+            scheduleFlush()
+        }
         waiter?.resume(returning: .failure(.cancelled))
     }
 
     /// Whether another small item or gossip message fits. Large values have their own limit, because they do not hold up small items.
-    private func hasRoom(_ state: borrowing State) -> Bool { state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax }
+    private func hasRoom(_ state: borrowing State) -> Bool {
+        state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax
+    }
 }
 
 /// Thread-safe traffic counters for the lifetime of one connection, used for metrics.
@@ -357,6 +461,11 @@ package final class TrafficCounters: Sendable {
         callTime.wrappingAdd(UInt64(max(0, nanoseconds)), ordering: .relaxed)
     }
 
-    func add(sent bytes: Int) { sent.wrappingAdd(UInt64(bytes), ordering: .relaxed) }
-    func add(received bytes: Int) { received.wrappingAdd(UInt64(bytes), ordering: .relaxed) }
+    func add(sent bytes: Int) {
+        sent.wrappingAdd(UInt64(bytes), ordering: .relaxed)
+    }
+
+    func add(received bytes: Int) {
+        received.wrappingAdd(UInt64(bytes), ordering: .relaxed)
+    }
 }

@@ -49,15 +49,23 @@ package struct PeerResponse: Sendable {
         let tags: ValueTags
         let lease: UInt64
 
-        init(message: String, tags: ValueTags, lease: UInt64) { (self.message, self.tags, self.lease) = (message, tags, lease) }
+        init(message: String, tags: ValueTags, lease: UInt64) {
+            self.message = message
+            self.tags = tags
+            self.lease = lease
+        }
     }
 
-    package init(status: ResponseStatus) { self.status = status }
+    package init(status: ResponseStatus) {
+        self.status = status
+    }
 
     /// Copies the response out of the decoder's memory.
     init(_ wire: WireResponse) {
         status = wire.status
-        if wire.value.count > 0 { value = ByteBuffer(bytes: wire.value) }
+        if wire.value.count > 0 {
+            value = ByteBuffer(bytes: wire.value)
+        }
         ttlMilliseconds = wire.ttlMilliseconds
         stamp = wire.stamp
         placement = wire.placement
@@ -73,7 +81,8 @@ package struct PeerResponse: Sendable {
     /// Returns the response's header, which is kept while the value arrives in chunks.
     func withoutContent() -> PeerResponse {
         var head = self
-        (head.value, head.rare) = (ByteBuffer(), tags.isEmpty && lease == 0 ? nil : RareFields(message: "", tags: tags, lease: lease))
+        head.value = ByteBuffer()
+        head.rare = tags.isEmpty && lease == 0 ? nil : RareFields(message: "", tags: tags, lease: lease)
         return head
     }
 }
@@ -85,8 +94,10 @@ enum PendingCall: Sendable {
 
     func resume(returning result: Result<PeerResponse, PeerCallError>) {
         switch self {
-        case .task(let continuation): continuation.resume(returning: result)
-        case .callback(let completion): completion(result)
+        case .task(let continuation):
+            continuation.resume(returning: result)
+        case .callback(let completion):
+            completion(result)
         }
     }
 }

@@ -7,6 +7,7 @@ package struct RequestTable<Waiter> {
         case free(next: Int)
         case waiting(Waiter)
     }
+
     private struct Entry {
         var generation: UInt32
         var sentNanoseconds: Int64
@@ -20,13 +21,19 @@ package struct RequestTable<Waiter> {
     private let countMax: Int
     package private(set) var count = 0
 
-    package init(countMax: Int) { self.countMax = countMax }
+    package init(countMax: Int) {
+        self.countMax = countMax
+    }
 
     /// Adds a waiter and returns its new ID, or `nil` if `countMax` requests are in flight. O(1).
     ///
     /// - Parameter ignoresLimit: Whether to exceed `countMax`. The caller must bound the number of such requests.
     package mutating func insert(
-        _ waiter: Waiter, sentNanoseconds: Int64, deadlineNanoseconds: Int64, silenceLimit: SilenceLimit? = nil, ignoresLimit: Bool = false
+        _ waiter: Waiter,
+        sentNanoseconds: Int64,
+        deadlineNanoseconds: Int64,
+        silenceLimit: SilenceLimit? = nil,
+        ignoresLimit: Bool = false
     ) -> UInt64? {
         guard count < countMax || ignoresLimit else { return nil }
         count += 1
@@ -41,13 +48,20 @@ package struct RequestTable<Waiter> {
         } else {
             entries.append(
                 Entry(
-                    generation: 1, sentNanoseconds: sentNanoseconds, deadlineNanoseconds: deadlineNanoseconds, silenceLimit: silenceLimit,
-                    state: .waiting(waiter)))
+                    generation: 1,
+                    sentNanoseconds: sentNanoseconds,
+                    deadlineNanoseconds: deadlineNanoseconds,
+                    silenceLimit: silenceLimit,
+                    state: .waiting(waiter)
+                )
+            )
         }
         return Self.id(index, entries[index].generation)
     }
 
-    package func isWaiting(_ id: UInt64) -> Bool { index(of: id) != nil }
+    package func isWaiting(_ id: UInt64) -> Bool {
+        index(of: id) != nil
+    }
 
     /// Removes and returns the request's waiter, or returns `nil` if the ID is stale, unknown or already completed.
     package mutating func take(_ id: UInt64) -> Waiter? {
@@ -59,7 +73,9 @@ package struct RequestTable<Waiter> {
     /// Removes and returns the requests that are past their deadline or were sent before `sentBefore`. O(table).
     /// - Parameter silence: An unanswered liveness probe. If given, requests that have exceeded their ``SilenceLimit`` are removed too.
     package mutating func takeExpired(
-        nowNanoseconds: Int64, sentBefore: Int64, silence: SilenceLimit.Silence? = nil
+        nowNanoseconds: Int64,
+        sentBefore: Int64,
+        silence: SilenceLimit.Silence? = nil
     ) -> [(id: UInt64, waiter: Waiter)] {
         guard count > 0 else { return [] }
         var expired: [(UInt64, Waiter)] = []
@@ -102,10 +118,14 @@ package struct RequestTable<Waiter> {
     private func index(of id: UInt64) -> Int? {
         let index = Int(id & 0xFFFF_FFFF) - 1
         guard entries.indices.contains(index), entries[index].generation == UInt32(id >> 32) else { return nil }
-        if case .free = entries[index].state { return nil }
+        if case .free = entries[index].state {
+            return nil
+        }
         return index
     }
 
     /// Returns a nonzero ID, because 0 on the wire means that no response is expected.
-    private static func id(_ index: Int, _ generation: UInt32) -> UInt64 { UInt64(generation) << 32 | UInt64(index + 1) }
+    private static func id(_ index: Int, _ generation: UInt32) -> UInt64 {
+        UInt64(generation) << 32 | UInt64(index + 1)
+    }
 }

@@ -10,9 +10,12 @@ package final class FrameSealer: Sendable {
         var number: UInt64
         var epoch: FrameEpoch
     }
+
     private let state: Lock<State>
 
-    init(_ first: FrameEpoch, number: UInt64 = 0) { state = Lock(State(number: number, epoch: first)) }
+    init(_ first: FrameEpoch, number: UInt64 = 0) {
+        state = Lock(State(number: number, epoch: first))
+    }
 
     /// The number of the next frame, for tests.
     package var number: UInt64 { state.withLock { $0.number } }
@@ -33,7 +36,9 @@ package final class FrameSealer: Sendable {
 extension FrameSealer? {
     /// Like ``FrameSealer/number(_:)``. If the sealer is `nil`, the frames stay unencrypted.
     func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
-        guard let self else { return NumberedFrames(frames: frames, count: 0, sealing: nil) }
+        guard let self else {
+            return NumberedFrames(frames: frames, count: 0, sealing: nil)
+        }
         return self.number(frames)
     }
 }
@@ -74,10 +79,14 @@ package struct NumberedFrames: Sendable {
             guard let start = bytes.baseAddress else { return }
             // Each frame moves right to make room for the tags of earlier frames, so start with the last one. Usually `count` is 1.
             for index in (0..<count).reversed() {
-                let frame = start + UnsafeRawPointer(start).offset(ofFrame: index), length = end - (frame - start)
+                let frame = start + UnsafeRawPointer(start).offset(ofFrame: index)
+                let length = end - (frame - start)
                 let target = frame + index * AESGCM.tagBytes
-                if index > 0 { target.copyMemory(from: frame, byteCount: length) }
-                let number = sealing.number &+ UInt64(index), payload = UnsafeRawBufferPointer(start: target + 4, count: length - 4)
+                if index > 0 {
+                    target.copyMemory(from: frame, byteCount: length)
+                }
+                let number = sealing.number &+ UInt64(index)
+                let payload = UnsafeRawBufferPointer(start: target + 4, count: length - 4)
                 sealing.epoch.reaching(number).seal(payload, number: number, to: target)
                 end -= length
             }
@@ -96,7 +105,8 @@ extension UnsafeRawPointer {
 extension ByteBuffer {
     /// The number of frames in the buffer. The lengths are not validated, so use this only for locally encoded frames.
     fileprivate var frameCount: Int {
-        var count = 0, index = readerIndex
+        var count = 0
+        var index = readerIndex
         while let length: UInt32 = getInteger(at: index) {
             index += 4 + Int(length)
             count += 1
@@ -117,15 +127,24 @@ package struct FrameOpener: Sendable {
     /// The last payload. Its storage is reused for the next frame if it is uniquely referenced.
     private var payload = ByteBuffer()
 
-    init(_ first: FrameEpoch, number: UInt64 = 0) { (self.number, epoch) = (number, first) }
+    init(_ first: FrameEpoch, number: UInt64 = 0) {
+        self.number = number
+        epoch = first
+    }
 
     /// - Parameter sealed: The ciphertext and tag. The caller must have validated their length.
     /// - Throws: `.notAuthentic` if the frame was modified or is out of order.
     mutating func open(_ sealed: ByteBuffer) throws(WireError) -> ByteBuffer {
-        let number = number, epoch = epoch.reaching(number), count = sealed.readableBytes - AESGCM.tagBytes
+        let number = number
+        let epoch = epoch.reaching(number)
+        let count = sealed.readableBytes - AESGCM.tagBytes
         self.epoch = epoch
         payload.clear(minimumCapacity: count)
-        defer { if payload.capacity > Self.retainedBytesMax { payload = ByteBuffer() } }
+        defer {
+            if payload.capacity > Self.retainedBytesMax {
+                payload = ByteBuffer()
+            }
+        }
         let written = payload.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { target in
             let isAuthentic = sealed.withUnsafeReadableBytes { bytes in
                 target.baseAddress.map { epoch.open(bytes, number: number, to: $0) } ?? false

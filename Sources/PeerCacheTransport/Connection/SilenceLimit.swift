@@ -10,15 +10,23 @@ package struct SilenceLimit: Sendable {
         let lastReceived: Int64
         let probedAt: Int64
 
-        package init(lastReceived: Int64, probedAt: Int64) { (self.lastReceived, self.probedAt) = (lastReceived, probedAt) }
+        package init(lastReceived: Int64, probedAt: Int64) {
+            self.lastReceived = lastReceived
+            self.probedAt = probedAt
+        }
     }
 
     private let start: Int64
     let duration: Int64
 
-    package init(_ duration: Int64, from start: Int64) { (self.duration, self.start) = (duration, start) }
+    package init(_ duration: Int64, from start: Int64) {
+        self.duration = duration
+        self.start = start
+    }
 
-    package func needsProbe(lastReceived: Int64, now: Int64) -> Bool { now - max(start, lastReceived) >= duration / 4 }
+    package func needsProbe(lastReceived: Int64, now: Int64) -> Bool {
+        now - max(start, lastReceived) >= duration / 4
+    }
 
     /// Whether the peer has been silent for `duration`, and the probe has been unanswered for half that time. Without the second condition,
     /// a pause of this process could use up the limit before the peer had a chance to answer.

@@ -10,11 +10,13 @@ package struct ValueAssembly {
         case request(StoredRequest)
         case response(PeerResponse)
     }
+
     package struct CompleteValue {
         package var id: UInt64
         package var header: Header
         package var value: ByteBuffer
     }
+
     private struct PartialValue {
         let id: UInt64
         let header: Header
@@ -22,21 +24,31 @@ package struct ValueAssembly {
         let startedNanoseconds: Int64
         var value = ByteBuffer()
 
-        var isResponse: Bool { if case .response = header { true } else { false } }
+        var isResponse: Bool {
+            if case .response = header {
+                true
+            } else {
+                false
+            }
+        }
     }
 
     private var partialValues: [PartialValue] = []
     private var byteCount = 0
     private let limits: ConnectionLimits
 
-    package init(limits: ConnectionLimits) { self.limits = limits }
+    package init(limits: ConnectionLimits) {
+        self.limits = limits
+    }
 
     /// Starts assembling a value of `bytes` bytes. Returns `false` if the value is rejected, in which case its chunks are ignored.
     package mutating func begin(id: UInt64, header: Header, bytes: UInt64, nowNanoseconds: Int64) -> Bool {
         guard let bytes = Int(exactly: bytes), bytes > 0, bytes <= limits.valueBytesMax else { return false }
         let part = PartialValue(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
         guard index(id: id, isResponse: part.isResponse) == nil, bytes <= limits.assemblyBytesMax - byteCount else { return false }
-        if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax { return false }
+        if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax {
+            return false
+        }
         byteCount += bytes
         partialValues.append(part)
         return true
@@ -64,7 +76,9 @@ package struct ValueAssembly {
         }
     }
 
-    package mutating func dropResponses(where condition: (UInt64) -> Bool) { remove { $0.isResponse && condition($0.id) } }
+    package mutating func dropResponses(where condition: (UInt64) -> Bool) {
+        remove { $0.isResponse && condition($0.id) }
+    }
 
     package mutating func expire(nowNanoseconds: Int64) {
         let limit = limits.assemblyTimeout.nanosecondsSaturating
@@ -79,7 +93,9 @@ package struct ValueAssembly {
         }
     }
 
-    private func index(id: UInt64, isResponse: Bool) -> Int? { partialValues.firstIndex { $0.id == id && $0.isResponse == isResponse } }
+    private func index(id: UInt64, isResponse: Bool) -> Int? {
+        partialValues.firstIndex { $0.id == id && $0.isResponse == isResponse }
+    }
 }
 
 /// A copy of a request's header, which `ValueAssembly` keeps while the value arrives in chunks.
@@ -115,7 +131,11 @@ package struct StoredRequest {
                     tags.withUnsafeBytes { tags in
                         value.withUnsafeReadableBytes { value in
                             var request = fields
-                            (request.cache, request.key, request.trace, request.tags, request.value) = (cache, key, trace, tags, value)
+                            request.cache = cache
+                            request.key = key
+                            request.trace = trace
+                            request.tags = tags
+                            request.value = value
                             request.chunkedBytes = 0
                             body(request)
                         }

@@ -17,7 +17,8 @@ package struct ClusterSecret: Sendable, Redacted {
         guard bytes.count >= Self.byteCountMin else {
             throw SecurityConfigurationError(
                 message:
-                    "security: the shared secret has \(bytes.count) bytes; it needs at least \(Self.byteCountMin), ideally 32 random bytes")
+                    "security: the shared secret has \(bytes.count) bytes; it needs at least \(Self.byteCountMin), ideally 32 random bytes"
+            )
         }
         key = SecretBytes(bytes)
     }
@@ -27,13 +28,16 @@ package struct ClusterSecret: Sendable, Redacted {
     package init(_ text: String) throws(SecurityConfigurationError) {
         guard text.first?.isWhitespace != true, text.last?.isWhitespace != true else {
             throw SecurityConfigurationError(
-                message: "security: the shared secret begins or ends with white space or a newline, as is common in files; trim it")
+                message: "security: the shared secret begins or ends with white space or a newline, as is common in files; trim it"
+            )
         }
         try self.init(Array(text.utf8))
     }
 
     /// Wraps a key that was derived with HKDF.
-    init(derived key: SecretBytes) { self.key = key }
+    init(derived key: SecretBytes) {
+        self.key = key
+    }
 
     /// The placeholder for when no secret is configured. Everything derived from it is public.
     static let empty = ClusterSecret(derived: SecretBytes([]))
@@ -62,7 +66,8 @@ package struct KeyRing: Sendable, Redacted {
         guard accepting.count <= Self.acceptingMax else {
             throw SecurityConfigurationError(
                 message:
-                    "security: \(accepting.count) secrets are accepted in addition to the current one; the limit is \(Self.acceptingMax)")
+                    "security: \(accepting.count) secrets are accepted in addition to the current one; the limit is \(Self.acceptingMax)"
+            )
         }
         self.current = current
         self.accepting = accepting

@@ -14,9 +14,13 @@ package enum Cryptography {}
 extension Cryptography {
     static func check() throws(SecurityConfigurationError) {}
 
-    package static func sha1(_ bytes: [UInt8]) -> [UInt8] { Array(Insecure.SHA1.hash(data: bytes)) }
+    package static func sha1(_ bytes: [UInt8]) -> [UInt8] {
+        Array(Insecure.SHA1.hash(data: bytes))
+    }
 
-    package static func sha256(_ bytes: [UInt8]) -> [UInt8] { Array(SHA256.hash(data: bytes)) }
+    package static func sha256(_ bytes: [UInt8]) -> [UInt8] {
+        Array(SHA256.hash(data: bytes))
+    }
 
     static func hmac(key: SecretBytes, _ message: SecretBytes) -> SecretBytes {
         let key = key.withUnsafeBytes { SymmetricKey(data: $0) }
@@ -38,10 +42,14 @@ struct AESGCM: ~Copyable {
     static let tagBytes = 16
     private let key: SymmetricKey
 
-    init(key: SecretBytes, encrypts: Bool) { self.key = key.withUnsafeBytes { SymmetricKey(data: $0) } }
+    init(key: SecretBytes, encrypts: Bool) {
+        self.key = key.withUnsafeBytes { SymmetricKey(data: $0) }
+    }
 
     func seal(
-        _ payload: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
+        _ payload: UnsafeRawBufferPointer,
+        nonce: UnsafeRawBufferPointer,
+        authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
     ) {
         let output = UnsafeMutableRawBufferPointer(start: output, count: payload.count + Self.tagBytes)
@@ -56,14 +64,18 @@ struct AESGCM: ~Copyable {
     }
 
     func open(
-        _ sealed: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
+        _ sealed: UnsafeRawBufferPointer,
+        nonce: UnsafeRawBufferPointer,
+        authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
     ) -> Bool {
         let count = sealed.count - Self.tagBytes
         guard let nonce = try? AES.GCM.Nonce(data: nonce),
             let box = try? AES.GCM.SealedBox(
-                nonce: nonce, ciphertext: UnsafeRawBufferPointer(rebasing: sealed[..<count]),
-                tag: UnsafeRawBufferPointer(rebasing: sealed[count...])),
+                nonce: nonce,
+                ciphertext: UnsafeRawBufferPointer(rebasing: sealed[..<count]),
+                tag: UnsafeRawBufferPointer(rebasing: sealed[count...])
+            ),
             let payload = try? AES.GCM.open(box, using: key, authenticating: header)
         else { return false }
         UnsafeMutableRawBufferPointer(start: output, count: count).copyBytes(from: payload)
@@ -81,9 +93,13 @@ extension Cryptography {
         )
     }
 
-    package static func sha1(_ bytes: [UInt8]) -> [UInt8] { digest("SHA1", bytes, byteCount: 20) }
+    package static func sha1(_ bytes: [UInt8]) -> [UInt8] {
+        digest("SHA1", bytes, byteCount: 20)
+    }
 
-    package static func sha256(_ bytes: [UInt8]) -> [UInt8] { digest("SHA256", bytes, byteCount: 32) }
+    package static func sha256(_ bytes: [UInt8]) -> [UInt8] {
+        digest("SHA256", bytes, byteCount: 32)
+    }
 
     private static func digest(_ name: String, _ bytes: [UInt8], byteCount: Int) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: byteCount) { digest, count in
@@ -104,7 +120,11 @@ extension Cryptography {
 
     /// Traps if a libcrypto call failed, because it is unsafe to continue with an all-zero hash or key. No input can cause a failure. A
     /// call fails only if memory runs out or ``check()`` was skipped.
-    private static func require(_ succeeded: Bool) { if !succeeded { preconditionFailure("libcrypto is out of memory") } }
+    private static func require(_ succeeded: Bool) {
+        if !succeeded {
+            preconditionFailure("libcrypto is out of memory")
+        }
+    }
 
     /// Computes the shared secret from two 32-byte keys. Returns `nil` if the public key would produce an all-zero secret.
     static func x25519(_ privateKey: SecretBytes, _ publicKey: some Collection<UInt8>) -> SecretBytes? {
@@ -124,16 +144,22 @@ struct AESGCM: ~Copyable {
     /// `nil` if allocation failed. Every operation then fails, which closes the connection.
     private let cipher: UnsafeMutableRawPointer?
 
-    init(key: SecretBytes, encrypts: Bool) { cipher = key.withUnsafeBytes { peercache_aes_gcm_new($0.baseAddress, encrypts) } }
+    init(key: SecretBytes, encrypts: Bool) {
+        cipher = key.withUnsafeBytes { peercache_aes_gcm_new($0.baseAddress, encrypts) }
+    }
 
-    deinit { peercache_aes_gcm_free(cipher) }
+    deinit {
+        peercache_aes_gcm_free(cipher)
+    }
 
     /// - Parameters:
     ///   - nonce: 12 bytes that must never be reused.
     ///   - output: Receives the ciphertext and then the tag. It may point to the payload. If encryption fails, `output` is filled with
     ///     zeros, which the receiver rejects.
     func seal(
-        _ payload: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
+        _ payload: UnsafeRawBufferPointer,
+        nonce: UnsafeRawBufferPointer,
+        authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
     ) {
         _ = peercache_aes_gcm_seal(cipher, nonce.baseAddress, header.baseAddress, header.count, payload.baseAddress, payload.count, output)
@@ -144,11 +170,20 @@ struct AESGCM: ~Copyable {
     ///   - output: Receives the plaintext.
     /// - Returns: `false` if authentication fails, in which case `output` must not be used.
     func open(
-        _ sealed: UnsafeRawBufferPointer, nonce: UnsafeRawBufferPointer, authenticating header: UnsafeRawBufferPointer,
+        _ sealed: UnsafeRawBufferPointer,
+        nonce: UnsafeRawBufferPointer,
+        authenticating header: UnsafeRawBufferPointer,
         to output: UnsafeMutableRawPointer
     ) -> Bool {
         peercache_aes_gcm_open(
-            cipher, nonce.baseAddress, header.baseAddress, header.count, sealed.baseAddress, sealed.count - Self.tagBytes, output)
+            cipher,
+            nonce.baseAddress,
+            header.baseAddress,
+            header.count,
+            sealed.baseAddress,
+            sealed.count - Self.tagBytes,
+            output
+        )
     }
 }
 #endif

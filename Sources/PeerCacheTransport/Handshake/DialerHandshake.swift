@@ -15,15 +15,24 @@ package struct DialerHandshake: Sendable {
     ///   - expecting: The peer that should be at this address, or `nil` for any. Reaching a different peer is not an error.
     ///   - entropy: The source of randomness. Tests pass their own.
     package init(
-        _ configuration: HandshakeConfiguration, expecting: PeerID?, entropy source: HandshakeEntropy.Source = HandshakeEntropy.system
+        _ configuration: HandshakeConfiguration,
+        expecting: PeerID?,
+        entropy source: HandshakeEntropy.Source = HandshakeEntropy.system
     ) {
         self.configuration = configuration
         let candidate = configuration.candidates[0]
         entropy = source(!configuration.isInsecure)
         message = HelloMessage(
-            versions: configuration.versions, role: configuration.role, ciphers: configuration.ciphers, keyID: candidate.keyID,
-            clusterTag: candidate.clusterTag, nonce: entropy.nonce, publicKey: entropy.publicKey, id: configuration.me,
-            expected: expecting ?? .none)
+            versions: configuration.versions,
+            role: configuration.role,
+            ciphers: configuration.ciphers,
+            keyID: candidate.keyID,
+            clusterTag: candidate.clusterTag,
+            nonce: entropy.nonce,
+            publicKey: entropy.publicKey,
+            id: configuration.me,
+            expected: expecting ?? .none
+        )
     }
 
     /// Verifies the listener's answer. A second call throws `.outOfOrder`, regardless of the first call's result.
@@ -44,12 +53,18 @@ package struct DialerHandshake: Sendable {
         else { throw .malformed }
         let proof = try authenticate(answer, candidate)
         let result = HandshakeResult(
-            peer: answer.id, role: .peer, version: answer.version, frameKeys: proof.keys, firstFrame: configuration.firstFrame)
+            peer: answer.id,
+            role: .peer,
+            version: answer.version,
+            frameKeys: proof.keys,
+            firstFrame: configuration.firstFrame
+        )
         return (proof.finish, result)
     }
 
     private func authenticate(
-        _ answer: AnswerMessage, _ candidate: HandshakeConfiguration.Candidate
+        _ answer: AnswerMessage,
+        _ candidate: HandshakeConfiguration.Candidate
     ) throws(HandshakeError) -> (finish: [UInt8], keys: FrameKeys?) {
         guard !configuration.isInsecure else {
             guard answer.mac.isZero, answer.publicKey.isZero else { throw .wrongProof }
@@ -57,8 +72,13 @@ package struct DialerHandshake: Sendable {
         }
         guard let privateKey = entropy.privateKey else { throw .malformed }
         let schedule = try HandshakeSchedule(
-            secret: candidate.secret, cluster: configuration.cluster, hello: message, answer: answer, privateKey: privateKey,
-            publicKey: answer.publicKey)
+            secret: candidate.secret,
+            cluster: configuration.cluster,
+            hello: message,
+            answer: answer,
+            privateKey: privateKey,
+            publicKey: answer.publicKey
+        )
         guard schedule.isListenerMAC(answer.mac) else { throw .wrongProof }
         return (schedule.dialerMAC(after: answer.mac), schedule.frameKeys())
     }

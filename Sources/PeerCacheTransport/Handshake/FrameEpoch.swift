@@ -27,8 +27,11 @@ final class FrameEpoch: Sendable, Redacted {
         var epoch = self
         while number &- epoch.firstNumber >= Self.frameCount {
             epoch = FrameEpoch(
-                secret: epoch.secret.expand(keyInfo("next", cluster)), cluster: cluster, encrypts: encrypts,
-                firstNumber: epoch.firstNumber &+ Self.frameCount)
+                secret: epoch.secret.expand(keyInfo("next", cluster)),
+                cluster: cluster,
+                encrypts: encrypts,
+                firstNumber: epoch.firstNumber &+ Self.frameCount
+            )
         }
         return epoch
     }

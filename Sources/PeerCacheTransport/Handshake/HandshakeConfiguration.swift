@@ -36,15 +36,22 @@ package struct HandshakeConfiguration: Sendable {
     ///   - me: This peer's ID, which must not be ``PeerID/none``.
     /// - Throws: ``SecurityConfigurationError`` if either is invalid.
     package init(
-        cluster: String, security: HandshakeSecurity, me: PeerID, role: PeerRole = .peer, versions: ClosedRange<UInt16> = 1...1,
+        cluster: String,
+        security: HandshakeSecurity,
+        me: PeerID,
+        role: PeerRole = .peer,
+        versions: ClosedRange<UInt16> = 1...1,
         ciphers: FrameCiphers = .aes256GCM
     ) throws(SecurityConfigurationError) {
         try Cryptography.check()
         guard 1...Self.clusterBytesMax ~= cluster.utf8.count else {
             throw SecurityConfigurationError(
-                message: "cluster: the name has \(cluster.utf8.count) bytes; it must have 1...\(Self.clusterBytesMax)")
+                message: "cluster: the name has \(cluster.utf8.count) bytes; it must have 1...\(Self.clusterBytesMax)"
+            )
         }
-        guard me != .none else { throw SecurityConfigurationError(message: "peer id: zero is reserved for \"no peer\"") }
+        guard me != .none else {
+            throw SecurityConfigurationError(message: "peer id: zero is reserved for \"no peer\"")
+        }
         self.cluster = cluster
         self.me = me
         self.role = role

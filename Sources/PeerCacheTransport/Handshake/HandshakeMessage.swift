@@ -19,7 +19,9 @@ package enum PeerRole: UInt8, Sendable, Hashable {
 package struct FrameCiphers: OptionSet, Sendable, Hashable {
     package var rawValue: UInt8
 
-    package init(rawValue: UInt8) { self.rawValue = rawValue }
+    package init(rawValue: UInt8) {
+        self.rawValue = rawValue
+    }
 
     package static let aes256GCM = FrameCiphers(rawValue: 1)
 }
@@ -57,8 +59,15 @@ struct HelloMessage: Sendable {
     ///   - nonce: 32 bytes.
     ///   - publicKey: 32 bytes, which are all zero if there is no secret.
     init(
-        versions: ClosedRange<UInt16>, role: PeerRole, ciphers: FrameCiphers, keyID: UInt64, clusterTag: UInt64, nonce: [UInt8],
-        publicKey: [UInt8], id: PeerID, expected: PeerID
+        versions: ClosedRange<UInt16>,
+        role: PeerRole,
+        ciphers: FrameCiphers,
+        keyID: UInt64,
+        clusterTag: UInt64,
+        nonce: [UInt8],
+        publicKey: [UInt8],
+        id: PeerID,
+        expected: PeerID
     ) {
         var bytes = Self.magic
         bytes.reserveCapacity(HandshakeSize.hello)
@@ -139,7 +148,9 @@ struct AnswerMessage: Sendable {
 }
 
 extension [UInt8] {
-    mutating func append(bigEndian value: some FixedWidthInteger) { Swift.withUnsafeBytes(of: value.bigEndian) { append(contentsOf: $0) } }
+    mutating func append(bigEndian value: some FixedWidthInteger) {
+        Swift.withUnsafeBytes(of: value.bigEndian) { append(contentsOf: $0) }
+    }
 
     mutating func append(_ id: PeerID) {
         append(bigEndian: id.high)
@@ -151,5 +162,7 @@ extension [UInt8] {
         self[offset..<offset + Value.bitWidth / 8].reduce(0) { $0 << 8 | Value(truncatingIfNeeded: $1) }
     }
 
-    fileprivate func peerID(at offset: Int) -> PeerID { PeerID(high: bigEndian(at: offset), low: bigEndian(at: offset + 8)) }
+    fileprivate func peerID(at offset: Int) -> PeerID {
+        PeerID(high: bigEndian(at: offset), low: bigEndian(at: offset + 8))
+    }
 }

@@ -13,7 +13,11 @@ struct HandshakeSchedule: Sendable, Redacted {
     /// - Parameter answer: The listener's answer. Its MAC is ignored.
     /// - Throws: `.lowOrderPoint` if the public key is unusable.
     init(
-        secret: ClusterSecret, cluster: String, hello: HelloMessage, answer: AnswerMessage, privateKey: SecretBytes,
+        secret: ClusterSecret,
+        cluster: String,
+        hello: HelloMessage,
+        answer: AnswerMessage,
+        privateKey: SecretBytes,
         publicKey: ArraySlice<UInt8>
     ) throws(HandshakeError) {
         guard let shared = Cryptography.x25519(privateKey, publicKey) else { throw .lowOrderPoint }
@@ -22,25 +26,37 @@ struct HandshakeSchedule: Sendable, Redacted {
         self.cluster = cluster
     }
 
-    private func key(_ label: String) -> SecretBytes { pseudoRandomKey.expand(keyInfo(label, cluster, suffix: transcript)) }
+    private func key(_ label: String) -> SecretBytes {
+        pseudoRandomKey.expand(keyInfo(label, cluster, suffix: transcript))
+    }
 
-    private func expectedListenerMAC() -> SecretBytes { key("listener").authenticate(SecretBytes(transcript)) }
+    private func expectedListenerMAC() -> SecretBytes {
+        key("listener").authenticate(SecretBytes(transcript))
+    }
 
     private func expectedDialerMAC(after listenerMAC: ArraySlice<UInt8>) -> SecretBytes {
         key("dialer").authenticate(SecretBytes(transcript), SecretBytes(listenerMAC))
     }
 
-    func listenerMAC() -> [UInt8] { expectedListenerMAC().withUnsafeBytes { Array($0) } }
+    func listenerMAC() -> [UInt8] {
+        expectedListenerMAC().withUnsafeBytes { Array($0) }
+    }
 
-    func dialerMAC(after listenerMAC: ArraySlice<UInt8>) -> [UInt8] { expectedDialerMAC(after: listenerMAC).withUnsafeBytes { Array($0) } }
+    func dialerMAC(after listenerMAC: ArraySlice<UInt8>) -> [UInt8] {
+        expectedDialerMAC(after: listenerMAC).withUnsafeBytes { Array($0) }
+    }
 
     /// Verifies the listener's MAC in constant time.
-    func isListenerMAC(_ mac: ArraySlice<UInt8>) -> Bool { mac.isEqual(inConstantTime: expectedListenerMAC()) }
+    func isListenerMAC(_ mac: ArraySlice<UInt8>) -> Bool {
+        mac.isEqual(inConstantTime: expectedListenerMAC())
+    }
 
     /// Verifies the dialer's MAC in constant time.
     func isDialerMAC(_ mac: [UInt8], after listenerMAC: ArraySlice<UInt8>) -> Bool {
         mac.isEqual(inConstantTime: expectedDialerMAC(after: listenerMAC))
     }
 
-    func frameKeys() -> FrameKeys { FrameKeys(dialerToListener: key("d→l"), listenerToDialer: key("l→d"), cluster: cluster) }
+    func frameKeys() -> FrameKeys {
+        FrameKeys(dialerToListener: key("d→l"), listenerToDialer: key("l→d"), cluster: cluster)
+    }
 }

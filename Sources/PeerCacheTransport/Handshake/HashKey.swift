@@ -25,13 +25,15 @@ package struct HashKey: Sendable, Redacted {
                 throw SecurityConfigurationError(message: "hashKey: \(bytes.count) bytes; it needs at least \(ClusterSecret.byteCountMin)")
             }
             root = try ClusterSecret(bytes)
-        case (nil, .insecure): root = .empty
+        case (nil, .insecure):
+            root = .empty
         case (nil, .sharedSecret(let ring)):
             guard ring.accepting.isEmpty else {
                 throw SecurityConfigurationError(
                     message:
                         "hashKey: not set, but required with several secrets, because the next rotation would otherwise move every key; "
-                        + "set it to the bytes of the first secret this cluster used")
+                        + "set it to the bytes of the first secret this cluster used"
+                )
             }
             root = ring.current
         }
@@ -44,7 +46,9 @@ package struct HashKey: Sendable, Redacted {
     package func hashSecret(cache: String) -> HashSecret {
         let bytes = secret.derive("cache", cache, byteCount: HashSecret.byteCount).withUnsafeBytes { Array($0) }
         // The length is a constant, so external input cannot cause this trap.
-        guard let result = HashSecret(bytes) else { preconditionFailure("HKDF returned \(bytes.count) bytes") }
+        guard let result = HashSecret(bytes) else {
+            preconditionFailure("HKDF returned \(bytes.count) bytes")
+        }
         return result
     }
 }

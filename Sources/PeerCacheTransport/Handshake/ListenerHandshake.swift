@@ -47,12 +47,22 @@ package struct ListenerHandshake: Sendable {
     package mutating func handle(hello bytes: [UInt8]) -> ListenerStep {
         let previousState = state
         state = .ended
-        guard case .waitingForHello = previousState else { return .close(.outOfOrder) }
-        do { return .answer(try answer(validate(bytes).get())) } catch { return Self.rejection(for: error) }
+        guard case .waitingForHello = previousState else {
+            return .close(.outOfOrder)
+        }
+        do {
+            return .answer(try answer(validate(bytes).get()))
+        } catch {
+            return Self.rejection(for: error)
+        }
     }
 
     private static func rejection(for error: HandshakeError) -> ListenerStep {
-        if case .refused(let reason) = error { .refuse(AnswerMessage(refusal: reason).bytes, reason) } else { .close(error) }
+        if case .refused(let reason) = error {
+            .refuse(AnswerMessage(refusal: reason).bytes, reason)
+        } else {
+            .close(error)
+        }
     }
 
     /// Verifies the dialer's MAC. A second call throws `.outOfOrder`.
@@ -77,16 +87,28 @@ package struct ListenerHandshake: Sendable {
     }
 
     private func validate(_ bytes: [UInt8]) -> Result<ValidatedHello, HandshakeError> {
-        guard let hello = HelloMessage(bytes) else { return .failure(.malformed) }
+        guard let hello = HelloMessage(bytes) else {
+            return .failure(.malformed)
+        }
         // Check the key ID first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
-        guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else { return .failure(.refused(.secret)) }
-        guard candidate.clusterTag == hello.clusterTag else { return .failure(.refused(.cluster)) }
+        guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else {
+            return .failure(.refused(.secret))
+        }
+        guard candidate.clusterTag == hello.clusterTag else {
+            return .failure(.refused(.cluster))
+        }
         let low = max(hello.versionLow, configuration.versions.lowerBound)
         let high = min(hello.versionHigh, configuration.versions.upperBound)
-        guard low <= high, hello.versionLow <= hello.versionHigh else { return .failure(.refused(.version)) }
-        guard hello.id != .none, let role = hello.role else { return .failure(.malformed) }
+        guard low <= high, hello.versionLow <= hello.versionHigh else {
+            return .failure(.refused(.version))
+        }
+        guard hello.id != .none, let role = hello.role else {
+            return .failure(.malformed)
+        }
         let cipher = configuration.ciphers.intersection(hello.ciphers).intersection(.aes256GCM)
-        guard configuration.isInsecure || !cipher.isEmpty else { return .failure(.refused(.version)) }
+        guard configuration.isInsecure || !cipher.isEmpty else {
+            return .failure(.refused(.version))
+        }
         return .success(ValidatedHello(hello: hello, candidate: candidate, role: role, version: high, cipher: cipher))
     }
 
@@ -94,22 +116,36 @@ package struct ListenerHandshake: Sendable {
         let hello = screened.hello
         let localEntropy = entropy(!configuration.isInsecure)
         var answer = AnswerMessage(
-            version: screened.version, cipher: screened.cipher, keyID: screened.candidate.keyID, nonce: localEntropy.nonce,
-            publicKey: localEntropy.publicKey, id: configuration.me)
+            version: screened.version,
+            cipher: screened.cipher,
+            keyID: screened.candidate.keyID,
+            nonce: localEntropy.nonce,
+            publicKey: localEntropy.publicKey,
+            id: configuration.me
+        )
         var schedule: HandshakeSchedule?
         if configuration.isInsecure {
             guard hello.publicKey.isZero else { throw .malformed }
         } else {
             guard let privateKey = localEntropy.privateKey else { throw .malformed }
             let keySchedule = try HandshakeSchedule(
-                secret: screened.candidate.secret, cluster: configuration.cluster, hello: hello, answer: answer, privateKey: privateKey,
-                publicKey: hello.publicKey)
+                secret: screened.candidate.secret,
+                cluster: configuration.cluster,
+                hello: hello,
+                answer: answer,
+                privateKey: privateKey,
+                publicKey: hello.publicKey
+            )
             answer.mac = keySchedule.listenerMAC()[...]
             schedule = keySchedule
         }
         let result = HandshakeResult(
-            peer: hello.id, role: screened.role, version: screened.version, frameKeys: schedule?.frameKeys(),
-            firstFrame: configuration.firstFrame)
+            peer: hello.id,
+            role: screened.role,
+            version: screened.version,
+            frameKeys: schedule?.frameKeys(),
+            firstFrame: configuration.firstFrame
+        )
         state = .waitingForFinish(schedule, mac: answer.mac, result)
         return answer.bytes
     }

@@ -19,7 +19,9 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
         fill(bytes)
     }
 
-    package convenience init(_ bytes: some Collection<UInt8>) { self.init(count: bytes.count) { $0.copyBytes(from: bytes) } }
+    package convenience init(_ bytes: some Collection<UInt8>) {
+        self.init(count: bytes.count) { $0.copyBytes(from: bytes) }
+    }
 
     deinit {
         if let start = bytes.baseAddress {

@@ -23,7 +23,9 @@ package struct AddressResolutionError: Error, Sendable, CustomStringConvertible 
     package var found: [PeerAddress] = []
 
     package init(host: String, reason: String, isNameUnknown: Bool) {
-        (self.host, self.reason, self.isNameUnknown) = (host, reason, isNameUnknown)
+        self.host = host
+        self.reason = reason
+        self.isNameUnknown = isNameUnknown
     }
 
     fileprivate static func timedOut(_ host: String) -> AddressResolutionError {
@@ -53,17 +55,26 @@ package enum AddressResolver {
     /// Returns the distinct addresses of all hosts, in order. Hosts that do not exist are skipped, because pods are often replaced. Throws
     /// if none of the hosts exist or if a lookup fails for another reason. The error contains the addresses that were found.
     package static func addresses(
-        of hosts: [PeerAddress], until deadline: ContinuousClock.Instant = .now + lookupTimeout, lookUp: @escaping LookUp = systemLookUp
+        of hosts: [PeerAddress],
+        until deadline: ContinuousClock.Instant = .now + lookupTimeout,
+        lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let results = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
-        var addresses: [PeerAddress] = [], known: Set<PeerAddress> = []
-        for case .success(let found)? in results { addresses += found.filter { known.insert($0).inserted } }
+        var addresses: [PeerAddress] = []
+        var known: Set<PeerAddress> = []
+        for case .success(let found)? in results {
+            addresses += found.filter { known.insert($0).inserted }
+        }
         let errors = zip(hosts, results).compactMap { host, result -> AddressResolutionError? in
             switch result {
-            case .success: nil
-            case .failure(let error as AddressResolutionError): error
-            case .failure(let error): AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false)
-            case nil: .timedOut(host.host)
+            case .success:
+                nil
+            case .failure(let error as AddressResolutionError):
+                error
+            case .failure(let error):
+                AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false)
+            case nil:
+                .timedOut(host.host)
             }
         }
         guard var error = errors.first(where: { !$0.isNameUnknown }) ?? (addresses.isEmpty ? errors.first : nil) else { return addresses }
@@ -75,28 +86,39 @@ package enum AddressResolver {
     /// members are equal.
     /// - Parameter serverPort: The port of a name server on 127.0.0.1 to query, or 0 to use the system's name servers.
     package static func services(
-        of name: String, serverPort: UInt16 = 0, within limit: Duration = lookupTimeout, lookUp: @escaping LookUp = systemLookUp
+        of name: String,
+        serverPort: UInt16 = 0,
+        within limit: Duration = lookupTimeout,
+        lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
         let results = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
-        guard let targets = try results.first??.get() else { throw AddressResolutionError.timedOut(name) }
+        guard let targets = try results.first??.get() else {
+            throw AddressResolutionError.timedOut(name)
+        }
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
     /// Runs the blocking `work` on the thread pool for each input. Inputs for which `known` returns a result are skipped. Returns the
     /// results in input order, with `nil` for each input that timed out.
     private static func runConcurrently<Input: Sendable, Output: Sendable>(
-        _ inputs: [Input], until deadline: ContinuousClock.Instant, known: (Input) -> Output? = { _ in nil },
+        _ inputs: [Input],
+        until deadline: ContinuousClock.Instant,
+        known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
     ) async -> [Result<Output, any Error>?] {
         var results = inputs.map { input in known(input).map { Result<Output, any Error>.success($0) } }
         var missing = results.count { $0 == nil }
-        if missing == 0 { return results }
+        if missing == 0 {
+            return results
+        }
         let (stream, continuation) = AsyncStream.makeStream(of: (Int, Result<Output, any Error>).self)
         for (index, input) in inputs.enumerated() where results[index] == nil {
             threads.submit { _ in
                 // If the deadline has passed, skip the work, because the caller is no longer waiting.
-                if ContinuousClock.now < deadline { continuation.yield((index, Result { try work(input) })) }
+                if ContinuousClock.now < deadline {
+                    continuation.yield((index, Result { try work(input) }))
+                }
             }
         }
         let timer = Task {
@@ -107,7 +129,9 @@ package enum AddressResolver {
         for await (index, result) in stream {
             results[index] = result
             missing -= 1
-            if missing == 0 { break }
+            if missing == 0 {
+                break
+            }
         }
         return results
     }
@@ -145,7 +169,10 @@ package enum AddressResolver {
         let code = getaddrinfo(host, nil, &hints, &list)
         guard code == 0 else {
             throw AddressResolutionError(
-                host: host, reason: String(cString: gai_strerror(code)), isNameUnknown: unknownNameCodes.contains(code))
+                host: host,
+                reason: String(cString: gai_strerror(code)),
+                isNameUnknown: unknownNameCodes.contains(code)
+            )
         }
         defer { freeaddrinfo(list) }
         var found: [PeerAddress] = []
@@ -155,7 +182,9 @@ package enum AddressResolver {
             if getnameinfo(info.pointee.ai_addr, info.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST) == 0 {
                 let bytes = text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
                 let address = PeerAddress(host: String(decoding: bytes, as: UTF8.self), port: port)
-                if !found.contains(address) { found.append(address) }
+                if !found.contains(address) {
+                    found.append(address)
+                }
             }
             next = info.pointee.ai_next
         }

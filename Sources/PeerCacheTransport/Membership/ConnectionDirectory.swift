@@ -16,11 +16,14 @@ package final class ConnectionDirectory: Sendable {
         /// The time at which each disconnected peer lost its connection, in monotonic nanoseconds.
         var disconnectedAt: [PeerID: Int64] = [:]
     }
+
     private let state = Lock(State())
     /// Signalled when a connection is added. The transport also signals it when a connection or the member list changes in other ways.
     let changes: ChangeSignal
 
-    package init(changes: ChangeSignal = ChangeSignal()) { self.changes = changes }
+    package init(changes: ChangeSignal = ChangeSignal()) {
+        self.changes = changes
+    }
 
     /// Returns the connection to use for a request to this peer. O(log peers), and takes one lock.
     package func connection(to peer: PeerID) -> PeerConnection? {
@@ -31,30 +34,42 @@ package final class ConnectionDirectory: Sendable {
     }
 
     /// Returns the time at which a member lost its connection, in monotonic nanoseconds. `nil` if the peer is connected or not a member.
-    package func disconnectedSince(_ peer: PeerID) -> Int64? { state.withLock { $0.byPeer[peer] == nil ? $0.disconnectedAt[peer] : nil } }
+    package func disconnectedSince(_ peer: PeerID) -> Int64? {
+        state.withLock { $0.byPeer[peer] == nil ? $0.disconnectedAt[peer] : nil }
+    }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
     package func updateMembers(_ members: [PeerID], nowNanoseconds: Int64) {
         state.withLock { state in
             let before = state.disconnectedAt
             state.disconnectedAt = [:]
-            for peer in members where state.byPeer[peer] == nil { state.disconnectedAt[peer] = before[peer] ?? nowNanoseconds }
+            for peer in members where state.byPeer[peer] == nil {
+                state.disconnectedAt[peer] = before[peer] ?? nowNanoseconds
+            }
         }
     }
 
-    func connection(_ id: ConnectionID) -> PeerConnection? { state.withLock { $0.byID[id] } }
+    func connection(_ id: ConnectionID) -> PeerConnection? {
+        state.withLock { $0.byID[id] }
+    }
 
     /// Returns one connection for each connected peer, sorted by peer ID. O(1).
-    package func all() -> [PeerConnection] { state.withLock { $0.all } }
+    package func all() -> [PeerConnection] {
+        state.withLock { $0.all }
+    }
 
     /// Returns the connections from observers, sorted by connection ID. O(connections).
-    package func observers() -> [PeerConnection] { everyConnection.filter { $0.role == .observer }.sorted { $0.id < $1.id } }
+    package func observers() -> [PeerConnection] {
+        everyConnection.filter { $0.role == .observer }.sorted { $0.id < $1.id }
+    }
 
     /// All connections, including duplicates and connections from observers. O(connections).
     var everyConnection: [PeerConnection] { state.withLock { Array($0.byID.values) } }
 
     /// The number of open connections to a peer, including those that have been replaced and are still draining. O(connections).
-    package func connectionCount(to peer: PeerID) -> Int { state.withLock { $0.byID.values.count { $0.peer == peer } } }
+    package func connectionCount(to peer: PeerID) -> Int {
+        state.withLock { $0.byID.values.count { $0.peer == peer } }
+    }
 
     /// The number of unencrypted connections, including connections from observers. O(connections).
     package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
@@ -75,14 +90,18 @@ package final class ConnectionDirectory: Sendable {
     /// Stops using the connection for new requests. Requests in flight can still complete.
     func retire(_ id: ConnectionID) {
         state.withLock { state in
-            if let connection = state.byID[id] { Self.remove(connection, from: &state) }
+            if let connection = state.byID[id] {
+                Self.remove(connection, from: &state)
+            }
         }
     }
 
     func remove(_ connection: PeerConnection) {
         state.withLock { state in
             // Compare the objects, not just the IDs. Connection IDs are reused when this process restarts its transport with a new peer ID.
-            if state.byID[connection.id] === connection { state.byID[connection.id] = nil }
+            if state.byID[connection.id] === connection {
+                state.byID[connection.id] = nil
+            }
             Self.remove(connection, from: &state)
         }
     }

@@ -31,13 +31,17 @@ final class MembershipDriver: Sendable {
     }
 
     /// Starts the search for other members, and returns when it has started. Does nothing if the event loop has been shut down.
-    func join() async { _ = await loop.perform { self.step(.command(.join)) } }
+    func join() async {
+        _ = await loop.perform { self.step(.command(.join)) }
+    }
 
     /// Stops the machine, so that no more events follow. If `isLeaving` is set, it first announces that this peer has left. Returns `false`
     /// if the event loop has been shut down.
     func finish(isLeaving: Bool) async -> Bool {
         await loop.perform {
-            if isLeaving { self.step(.command(.stopped)) }
+            if isLeaving {
+                self.step(.command(.stopped))
+            }
             self.state.withLock { state in
                 state.isStopped = true
                 state.timer?.cancel()
@@ -68,7 +72,9 @@ final class MembershipDriver: Sendable {
             state.version = view.version
             return view
         }
-        for effect in effects { transport.perform(effect) }
+        for effect in effects {
+            transport.perform(effect)
+        }
         transport.membershipDidStep(changed)
     }
 

@@ -8,7 +8,8 @@ package struct CertificateNames: Sendable {
     package init(_ texts: [String]) throws(SecurityConfigurationError) {
         guard 1...Self.countMax ~= texts.count else {
             throw SecurityConfigurationError(
-                message: "security: .mutualTLS has \(texts.count) names; list 1...\(Self.countMax) names to accept in peer certificates")
+                message: "security: .mutualTLS has \(texts.count) names; list 1...\(Self.countMax) names to accept in peer certificates"
+            )
         }
         var names: Set<String> = []
         for text in texts {
@@ -26,7 +27,9 @@ package struct CertificateNames: Sendable {
     /// Whether a name from a certificate matches one of the accepted names. O(length).
     package func contains(_ name: some Collection<UInt8>) -> Bool {
         guard let name = Self.normalized(name) else { return false }
-        if names.contains(name) { return true }
+        if names.contains(name) {
+            return true
+        }
         guard let dot = name.firstIndex(of: "."), dot != name.startIndex else { return false }
         return names.contains("*" + name[dot...])
     }
@@ -35,13 +38,19 @@ package struct CertificateNames: Sendable {
     private static func normalized(_ name: some Collection<UInt8>) -> String? {
         guard 1...253 ~= name.count else { return nil }
         var bytes = [UInt8](name)
-        if bytes.count > 1, bytes.last == UInt8(ascii: ".") { bytes.removeLast() }
+        if bytes.count > 1, bytes.last == UInt8(ascii: ".") {
+            bytes.removeLast()
+        }
         for index in bytes.indices {
             switch bytes[index] {
-            case UInt8(ascii: "A")...UInt8(ascii: "Z"): bytes[index] |= 0x20
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"): break
-            case UInt8(ascii: "."), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "*"): break
-            default: return nil
+            case UInt8(ascii: "A")...UInt8(ascii: "Z"):
+                bytes[index] |= 0x20
+            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"):
+                break
+            case UInt8(ascii: "."), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "*"):
+                break
+            default:
+                return nil
             }
         }
         return String(decoding: bytes, as: UTF8.self)

@@ -19,7 +19,10 @@ package struct CertificateFiles: Sendable {
     package var names: [String]
 
     package init(certificate: String, key: String, roots: String, names: [String]) {
-        (self.certificate, self.key, self.roots, self.names) = (certificate, key, roots, names)
+        self.certificate = certificate
+        self.key = key
+        self.roots = roots
+        self.names = names
     }
 }
 
@@ -35,6 +38,7 @@ package final class MutualTLS: Sendable {
         /// The last reload error that was logged, so that it is not logged again.
         var lastError: String?
     }
+
     private let files: CertificateFiles
     private let names: CertificateNames
     private let logger: Logger
@@ -45,7 +49,9 @@ package final class MutualTLS: Sendable {
     /// - Parameter period: How often ``reloadPeriodically()`` reloads them.
     /// - Throws: ``SecurityConfigurationError`` if a file cannot be read or the key does not match the certificate.
     package init(
-        _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
+        _ files: CertificateFiles,
+        logger: Logger,
+        pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         self.files = files
         self.reloadInterval = period
@@ -56,7 +62,11 @@ package final class MutualTLS: Sendable {
     }
 
     /// Reloads the files periodically until cancelled. They are not read for each new connection, because that could block an event loop.
-    package func reloadPeriodically() async { while (try? await ClusterClock.sleep(for: reloadInterval)) != nil { reload() } }
+    package func reloadPeriodically() async {
+        while (try? await ClusterClock.sleep(for: reloadInterval)) != nil {
+            reload()
+        }
+    }
 
     /// Reloads the files if they have changed. Open connections are not affected. If a file is invalid, the next reload tries again,
     /// because the file may have been only partly written.
@@ -74,7 +84,9 @@ package final class MutualTLS: Sendable {
             }
             if isNew {
                 logger.warning(
-                    "Failed to reload the changed certificate files; keeping the old ones", metadata: [LogKey.error.rawValue: "\(error)"])
+                    "Failed to reload the changed certificate files; keeping the old ones",
+                    metadata: [LogKey.error.rawValue: "\(error)"]
+                )
             }
         }
     }
@@ -98,7 +110,9 @@ package final class MutualTLS: Sendable {
 
 /// The contents of the three PEM files, which are compared to detect a renewal.
 private struct PEMContents: Equatable {
-    let certificate: [UInt8], key: [UInt8], roots: [UInt8]
+    let certificate: [UInt8]
+    let key: [UInt8]
+    let roots: [UInt8]
 
     init(_ files: CertificateFiles) throws(SecurityConfigurationError) {
         certificate = try Self.read(files.certificate, "the certificate")
@@ -109,9 +123,12 @@ private struct PEMContents: Equatable {
     private static func read(_ path: String, _ subject: String) throws(SecurityConfigurationError) -> [UInt8] {
         let bytes: [UInt8]
         // Remove all byte-order marks, because the PEM parser skips a block that begins with one. Concatenated files can have several.
-        do { bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: []) } catch {
+        do {
+            bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: [])
+        } catch {
             throw SecurityConfigurationError(
-                message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file")
+                message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file"
+            )
         }
         guard !bytes.isEmpty else {
             throw SecurityConfigurationError(message: "security: \(subject) should be in \"\(path)\", which is empty")
@@ -139,14 +156,18 @@ private struct PEMContents: Equatable {
         guard let oid = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
         var rest = certificate[oid.upperBound...]
         let derTrue: [UInt8] = [0x01, 0x01, 0xff]
-        if rest.starts(with: derTrue) { rest = rest.dropFirst(derTrue.count) }  // Skip the extension's `critical` flag.
+        if rest.starts(with: derTrue) {
+            rest = rest.dropFirst(derTrue.count)
+        }  // Skip the extension's `critical` flag.
         // The CA flag is nested in an OCTET STRING and then a SEQUENCE. Skip their headers, which have two bytes each.
         return rest.dropFirst(4).starts(with: derTrue)
     }
 
     func context(_ files: CertificateFiles, _ logger: Logger) throws(SecurityConfigurationError) -> NIOSSLContext {
         func parse<Parsed>(_ subject: String, _ path: String, _ body: () throws -> Parsed) throws(SecurityConfigurationError) -> Parsed {
-            do { return try body() } catch {
+            do {
+                return try body()
+            } catch {
                 throw SecurityConfigurationError(message: "security: \"\(path)\" has no \(subject) in PEM format (\(error))")
             }
         }
@@ -155,18 +176,26 @@ private struct PEMContents: Equatable {
         let privateKey = try parse("private key without a password", files.key) { try NIOSSLPrivateKey(bytes: self.key, format: .pem) }
         // Dialers and listeners share this configuration, and differ only in their handlers.
         var configuration = TLSConfiguration.makeServerConfigurationWithMTLS(
-            certificateChain: chain.map { .certificate($0) }, privateKey: .privateKey(privateKey), trustRoots: .certificates(anchors))
+            certificateChain: chain.map { .certificate($0) },
+            privateKey: .privateKey(privateKey),
+            trustRoots: .certificates(anchors)
+        )
         configuration.minimumTLSVersion = .tlsv13
         // Do not wait for a TLS close notification, because an unresponsive peer never sends one. Our protocol has its own goodbye.
         configuration.shutdownTimeout = .zero
         let context: NIOSSLContext
-        do { context = try NIOSSLContext(configuration: configuration) } catch {
+        do {
+            context = try NIOSSLContext(configuration: configuration)
+        } catch {
             throw SecurityConfigurationError(
-                message: "security: the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))")
+                message: "security: the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))"
+            )
         }
         if let leaf = chain.first, leaf.notValidAfter < Int(Date().timeIntervalSince1970) {
             logger.warning(
-                "This peer's certificate has expired; other peers will reject it", metadata: ["peercache.file": "\(files.certificate)"])
+                "This peer's certificate has expired; other peers will reject it",
+                metadata: ["peercache.file": "\(files.certificate)"]
+            )
         }
         return context
     }
@@ -177,11 +206,14 @@ private struct PEMContents: Equatable {
 /// A stub for builds without the `TLS` trait. Its initializer always throws.
 package final class MutualTLS: Sendable {
     package init(
-        _ files: CertificateFiles, logger: Logger, pollingEvery period: Duration = .seconds(10)
+        _ files: CertificateFiles,
+        logger: Logger,
+        pollingEvery period: Duration = .seconds(10)
     ) throws(SecurityConfigurationError) {
         throw SecurityConfigurationError(
             message:
-                "security: .mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS")
+                "security: .mutualTLS needs the package's TLS trait: .package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS"
+        )
     }
 
     package func reloadPeriodically() async {}

@@ -25,15 +25,21 @@ final class TLSPreface: ChannelInboundHandler {
 
     private let isDialer: Bool
     private let allowsKeyAgreement: (String) -> Bool
-    private var isAccepted = false, isRefused = false
+    private var isAccepted = false
+    private var isRefused = false
 
     init(isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool) {
-        (self.isDialer, self.allowsKeyAgreement) = (isDialer, allowsKeyAgreement)
+        self.isDialer = isDialer
+        self.allowsKeyAgreement = allowsKeyAgreement
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isRefused { return }
-        if isAccepted { return context.fireChannelRead(data) }
+        if isRefused {
+            return
+        }
+        if isAccepted {
+            return context.fireChannelRead(data)
+        }
         let bytes = unwrapInboundIn(data)
         guard let first = bytes.readableBytesView.first else { return }
         guard first == Preface.tls else {
@@ -62,12 +68,17 @@ final class CertificateGate: ChannelInboundHandler {
     private let isDialer: Bool
     private var isOpen = false
 
-    init(names: CertificateNames, isDialer: Bool) { (self.names, self.isDialer) = (names, isDialer) }
+    init(names: CertificateNames, isDialer: Bool) {
+        self.names = names
+        self.isDialer = isDialer
+    }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case .handshakeCompleted? = event as? TLSUserEvent {
             isOpen = isPeer(try? context.pipeline.syncOperations.nioSSL_peerCertificate())
-            if !isOpen { refuse(context) }
+            if !isOpen {
+                refuse(context)
+            }
         }
         context.fireUserInboundEventTriggered(event)
     }
@@ -86,16 +97,24 @@ final class CertificateGate: ChannelInboundHandler {
         context.close(promise: nil)
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) { if isOpen { context.fireChannelRead(data) } }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isOpen {
+            context.fireChannelRead(data)
+        }
+    }
 
     /// Ignores unclean TLS shutdowns, so that a closed connection is reported in the same way with and without TLS. We do not need the TLS
     /// close notification to detect truncation, because frames are length-prefixed.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         switch error {
-        case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])): break
-        case NIOSSLError.handshakeFailed, BoringSSLError.sslError: context.fireErrorCaught(TLSRejection(reason: .certificate))
-        case is NIOSSLError, is BoringSSLError: break
-        default: context.fireErrorCaught(error)
+        case NIOSSLError.handshakeFailed(.sslError([.eofDuringHandshake])):
+            break
+        case NIOSSLError.handshakeFailed, BoringSSLError.sslError:
+            context.fireErrorCaught(TLSRejection(reason: .certificate))
+        case is NIOSSLError, is BoringSSLError:
+            break
+        default:
+            context.fireErrorCaught(error)
         }
     }
 }

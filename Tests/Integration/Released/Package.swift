@@ -24,7 +24,8 @@ let package = Package(
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ],
             swiftSettings: ["ExistentialAny", "MemberImportVisibility", "InternalImportsByDefault", "NonisolatedNonsendingByDefault"]
-                .map { SwiftSetting.enableUpcomingFeature($0) } + [SwiftSetting.define("RELEASED")]),
+                .map { SwiftSetting.enableUpcomingFeature($0) } + [SwiftSetting.define("RELEASED")]
+        ),
     ],
     swiftLanguageModes: [.v6]
 )

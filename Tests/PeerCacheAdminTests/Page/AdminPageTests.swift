@@ -21,8 +21,10 @@ import PeerCacheTestTraits
             (
                 "-key",
                 page.key(
-                    KeyLookupForm(cache: "users", format: .integer, key: "4711"), caches: ["products", "users"],
-                    .success(Self.keyReport(fixture)))
+                    KeyLookupForm(cache: "users", format: .integer, key: "4711"),
+                    caches: ["products", "users"],
+                    .success(Self.keyReport(fixture))
+                )
             ),
         ]
         for (name, main) in documents {
@@ -31,7 +33,10 @@ import PeerCacheTestTraits
             text += document
             guard let folder = ProcessInfo.processInfo.environment["PEERCACHE_PAGES"] else { continue }
             try document.replacing("http-equiv=\"refresh\"", with: "name=\"r\"").write(
-                toFile: "\(folder)/\(fixture.rawValue)\(name).html", atomically: true, encoding: .utf8)
+                toFile: "\(folder)/\(fixture.rawValue)\(name).html",
+                atomically: true,
+                encoding: .utf8
+            )
         }
         return text
     }
@@ -39,9 +44,17 @@ import PeerCacheTestTraits
     private static func keyReport(_ fixture: ClusterFixture) -> KeyReport {
         let ids = fixture.status.members.map(\.id)
         return KeyReport(
-            slot: 12_021, owner: ids.last, replicas: Array(ids.suffix(2).reversed()), answeredBy: ids.last, isStored: true,
-            stamp: "1798000000000.2@ab12cd34", ttlLeftMilliseconds: 251_789, hasNearCopy: true, lastRead: .peer,
-            lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last))
+            slot: 12_021,
+            owner: ids.last,
+            replicas: Array(ids.suffix(2).reversed()),
+            answeredBy: ids.last,
+            isStored: true,
+            stamp: "1798000000000.2@ab12cd34",
+            ttlLeftMilliseconds: 251_789,
+            hasNearCopy: true,
+            lastRead: .peer,
+            lastEvent: KeyReport.Event(loss: nil, millisecondsAgo: 48_211, peer: ids.last)
+        )
     }
 
     @Test func keyPageShowsTheDropReason() {
@@ -63,7 +76,8 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: ClusterFixture.allCases) func everyFindingStatesWhetherActionIsNeeded(_ fixture: ClusterFixture) {
-        let findings = fixture.status.findings, levels = findings.map(\.level)
+        let findings = fixture.status.findings
+        let levels = findings.map(\.level)
         #expect(levels == levels.sorted(by: >), "findings that need action come first")
         for finding in findings {
             #expect(finding.remedy.hasPrefix("Nothing to do") == (finding.level == .moving), "\(finding)")
@@ -108,7 +122,9 @@ import PeerCacheTestTraits
         var status = ClusterFixture.three.status
         status.members[0].updateStatus { $0.unconfirmedRemovals = 0 }
         #expect(status.findings.allSatisfy { $0.level == .good })
-        for index in 0..<2 { status.members[index].updateStatus { $0.unconfirmedRemovals = 6 } }
+        for index in 0..<2 {
+            status.members[index].updateStatus { $0.unconfirmedRemovals = 6 }
+        }
         #expect(status.findings.map(\.title) == ["12 invalidations are unacknowledged"])
     }
 
@@ -116,14 +132,17 @@ import PeerCacheTestTraits
         #expect(
             ClusterFixture.full.status.findings.map(\.title) == [
                 "sessions is losing values because memory is full", "products fills the memory but is rarely read",
-            ])
+            ]
+        )
         // A full store is not a problem as long as its entries are being read. Evictions are not a problem if a loader can reload the
         // values.
         var status = ClusterFixture.three.status
         for index in status.members.indices {
             status.members[index].updateStatus { status in
                 status.storeBytes = status.storeLimit
-                for cache in status.caches.indices { status.caches[cache].evictions = 5_000 }
+                for cache in status.caches.indices {
+                    status.caches[cache].evictions = 5_000
+                }
             }
         }
         #expect(status.findings.allSatisfy { $0.level == .good })
@@ -131,7 +150,8 @@ import PeerCacheTestTraits
 
     @Test func evictionsWithoutALoaderNameThePeerAndTheRate() throws {
         var status = ClusterFixture.nodes.status
-        let finding = try #require(status.findings.first), page = AdminPage(status, now: "")
+        let finding = try #require(status.findings.first)
+        let page = AdminPage(status, now: "")
         #expect(status.findings.count == 1 && finding.remedy.hasSuffix("increase --memory."))
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
         #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
@@ -149,7 +169,8 @@ import PeerCacheTestTraits
     }
 
     @Test func loaderFiguresAppearOnlyWithLoaders() throws {
-        let nodes = try page(.nodes), services = try page(.three)
+        let nodes = try page(.nodes)
+        let services = try page(.three)
         for text in ["<th>Loads</th>", "Loader p99", "loads/s", "loaders: median", "<dt>Loads</dt>", "Loader calls", "<dt>Loaders</dt>"] {
             #expect(!nodes.contains(text) && services.contains(text), "\(text)")
         }
@@ -166,7 +187,8 @@ import PeerCacheTestTraits
 
     /// Peers of earlier versions report all their hot keys, even secret ones.
     @Test func secretKeysOfEarlierVersionsAreNotShown() throws {
-        let fixture = ClusterFixture.three, key = "c81e728d"
+        let fixture = ClusterFixture.three
+        let key = "c81e728d"
         #expect(AdminPage(fixture.status, now: "").overview.text.contains(key))
         var status = fixture.status
         status.members[0].updateStatus { $0.caches[2].keysAreSecret = true }
@@ -191,7 +213,9 @@ import PeerCacheTestTraits
             let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).1.text
             return text.contains("<dd>2\(plain.map { $0 == 0 ? ", encrypted" : ", \($0) not encrypted" } ?? "")</dd>")
         }
-        for plain in [nil, 0, 1] as [Int?] { #expect(try connections(plain)) }
+        for plain in [nil, 0, 1] as [Int?] {
+            #expect(try connections(plain))
+        }
     }
 
     @Test func namesAreEscaped() throws {
@@ -207,7 +231,8 @@ import PeerCacheTestTraits
     }
 
     @Test func unresponsivePeerHasAPage() throws {
-        let status = ClusterFixture.deploy.status, page = AdminPage(status, now: "")
+        let status = ClusterFixture.deploy.status
+        let page = AdminPage(status, now: "")
         #expect(page.peer(id: status.members[5].id)?.1.text.contains("is not responding") == true)
         #expect(page.peer(id: "nobody") == nil && page.cache(name: "none") == nil)
     }
@@ -221,7 +246,9 @@ import PeerCacheTestTraits
 
     @Test func peerThatLostMostMembersIsReportedAsIsolated() {
         var status = ClusterFixture.three.status
-        for index in [1, 2] { status.members[index].markDead(cause: .silent, seconds: 20) }
+        for index in [1, 2] {
+            status.members[index].markDead(cause: .silent, seconds: 20)
+        }
         #expect(status.findings.first?.title == "This peer may be partitioned")
         // The members have restarted twice, so the list also contains their earlier incarnations.
         status.members += status.members
@@ -231,7 +258,9 @@ import PeerCacheTestTraits
 
     @Test func numbersInNamesSortNumerically() throws {
         var status = ClusterFixture.three.status
-        for (index, name) in ["shop-10", "shop-9", "shop-2"].enumerated() { status.members[index].name = name }
+        for (index, name) in ["shop-10", "shop-9", "shop-2"].enumerated() {
+            status.members[index].name = name
+        }
         let text = AdminPage(status, now: "").overview.text
         let positions = try ["shop-2<", "shop-9<", "shop-10<"].map { try #require(text.firstRange(of: ">" + $0)).lowerBound }
         #expect(positions == positions.sorted())
@@ -240,7 +269,9 @@ import PeerCacheTestTraits
     @Test func longNamesAreShortenedToDistinctSuffixes() {
         var status = ClusterFixture.three.status
         let names = ["shop-frontend-7d9c5bfb8f-x2x9k", "shop-frontend-7d9c5bfb8f-a1b2c", "<the only one of its kind>"]
-        for (index, name) in names.enumerated() { status.members[index].name = name }
+        for (index, name) in names.enumerated() {
+            status.members[index].name = name
+        }
         let page = AdminPage(status, now: "")
         #expect(names.map(page.abbreviated) == ["…x2x9k", "…a1b2c", names[2]])
     }
@@ -252,20 +283,25 @@ import PeerCacheTestTraits
         let uuid = UUID()
         #expect(KeyLookupForm(format: .uuid, key: uuid.uuidString).bytes == uuid.keyBytes)
         #expect(KeyLookupForm(format: .hexadecimal, key: "0x00 fF").bytes == [0, 255])
-        for wrong in ["0xf", "+f", "zz", "é1"] { #expect(KeyLookupForm(format: .hexadecimal, key: wrong).bytes == nil) }
+        for wrong in ["0xf", "+f", "zz", "é1"] {
+            #expect(KeyLookupForm(format: .hexadecimal, key: wrong).bytes == nil)
+        }
         #expect(KeyLookupForm(format: .integer, key: "1.5").bytes == nil && KeyLookupForm(format: .uuid, key: "1").bytes == nil)
     }
 
     @Test func numbersAreFormattedWithAtMostThreeDigits() {
         #expect(
-            [0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { NumberFormat.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"])
+            [0, 7, 999, 999.6, 1500, 43_210, 1_234_567].map { NumberFormat.count($0) } == ["0", "7", "999", "1k", "1.5k", "43k", "1.2M"]
+        )
         #expect(
-            [0.04, 99.95, 100, 50, 99.5].map { NumberFormat.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"])
+            [0.04, 99.95, 100, 50, 99.5].map { NumberFormat.percent($0, of: 100) } == ["<0.1 %", ">99.9 %", "100 %", "50 %", "99.5 %"]
+        )
         #expect([nil, 100_000, 1_250_000, 999_900_000].map { NumberFormat.duration(nanoseconds: $0) } == ["–", "100 µs", "1.2 ms", "1 s"])
         #expect(
             [0, 50, 3_040, 1e30, .infinity].map { NumberFormat.duration(nanoseconds: $0) } == [
                 "0.00 µs", "0.05 µs", "3 µs", "1e+21 s", "inf s",
-            ])
+            ]
+        )
     }
 
     @Test func hotKeysAreDetected() {

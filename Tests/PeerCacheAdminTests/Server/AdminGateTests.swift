@@ -15,14 +15,20 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: ["localhost", "LOCALHOST:7601", "127.0.0.1", "127.0.0.1:80", "10.1.2.3:7601", "[::1]", "[::1]:7601"])
-    func localhostAndIPAddressesAreAcceptedWithoutAToken(_ host: String) { #expect(status(nil, ["Host": host]) == nil) }
+    func localhostAndIPAddressesAreAcceptedWithoutAToken(_ host: String) {
+        #expect(status(nil, ["Host": host]) == nil)
+    }
 
     @Test(arguments: [
         "evil.example", "evil.example:7601", "localhost.evil.example", "127.0.0.1.evil.example", "127.0.0.1:7601.evil.example", "", "[::1",
         "[::1]evil", "localhost:99999",
-    ]) func otherHostsAreRejected(_ host: String) { #expect(status(nil, ["Host": host]) == .misdirectedRequest) }
+    ]) func otherHostsAreRejected(_ host: String) {
+        #expect(status(nil, ["Host": host]) == .misdirectedRequest)
+    }
 
-    @Test func missingHostIsRejected() { #expect(status(nil, [:]) == .misdirectedRequest) }
+    @Test func missingHostIsRejected() {
+        #expect(status(nil, [:]) == .misdirectedRequest)
+    }
 
     @Test func tokenIsAcceptedAsBearerOrBasicPassword() {
         #expect(status(token, ["Host": "any.example", "Authorization": "Bearer \(token)"]) == nil)
@@ -37,7 +43,9 @@ import PeerCacheTestTraits
             "", "Bearer", "Bearer ", "Bearer \(token)x", "Bearer \(token.dropLast())", "Bearer \(token)\(token)", "Digest \(token)", token,
             "Basic \(token)", "Basic " + Data(token.utf8).base64EncodedString(), "Basic " + Data("\(token):".utf8).base64EncodedString(),
         ]
-        for value in wrong { #expect(status(token, ["Host": "127.0.0.1", "Authorization": value]) == .unauthorized, "\(value)") }
+        for value in wrong {
+            #expect(status(token, ["Host": "127.0.0.1", "Authorization": value]) == .unauthorized, "\(value)")
+        }
         #expect(status(token, ["Host": "127.0.0.1"]) == .unauthorized)
     }
 }

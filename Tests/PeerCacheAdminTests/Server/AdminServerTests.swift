@@ -19,7 +19,9 @@ import PeerCacheTestTraits
     }
 
     private func withAdmin(
-        of count: Int = 1, token: String? = nil, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
+        of count: Int = 1,
+        token: String? = nil,
+        configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
         _ body: ([CachePeer], Int) async throws -> Void
     ) async throws {
         try await withCluster(
@@ -44,7 +46,8 @@ import PeerCacheTestTraits
             for path in ["/", "/metrics", "/key", "/peers/1", "/nothing"] {
                 let response = try await RawRequest.get(port, path)
                 #expect(
-                    response.hasPrefix("HTTP/1.1 401") && response.contains("WWW-Authenticate: Basic") && !response.contains("peercache_"))
+                    response.hasPrefix("HTTP/1.1 401") && response.contains("WWW-Authenticate: Basic") && !response.contains("peercache_")
+                )
             }
             let response = try await RawRequest.get(port, "/metrics", headers: "Authorization: Bearer a-token-of-the-tests\r\n")
             #expect(response.hasPrefix("HTTP/1.1 200") && response.contains("peercache_ready"))
@@ -87,15 +90,22 @@ import PeerCacheTestTraits
             }
             let path = HTML.percentEncoded(evil)
             var pages = try await [RawRequest.get(port, "/"), RawRequest.get(port, "/caches/\(path)"), RawRequest.get(port, "/metrics")]
-            for peer in peers { pages.append(try await RawRequest.get(port, "/peers/\(peer.id)")) }
+            for peer in peers {
+                pages.append(try await RawRequest.get(port, "/peers/\(peer.id)"))
+            }
             let form = "cache=\(path)&form=Text&key=\(path)"
             pages.append(
                 try await RawRequest.roundTrip(
-                    port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"))
+                    port,
+                    "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"
+                )
+            )
             #expect(pages[5].contains("<dd>cached</dd>"))
             for (index, page) in pages.enumerated() {
                 #expect(page.hasPrefix("HTTP/1.1 200") && !page.contains("the value itself"))
-                if index == 2 { continue }
+                if index == 2 {
+                    continue
+                }
                 #expect(page.contains("&lt;script&gt;alert(1)") && !page.contains("<script") && !page.contains("<img"), "page \(index)")
                 #expect(page.contains("Content-Security-Policy: default-src 'none'; style-src 'nonce-") && page.contains("no-store"))
             }
@@ -115,10 +125,14 @@ import PeerCacheTestTraits
             let error = try await expectError(.loadTimedOut) { _ = try await cache.get(secret) }
             #expect(error.map { !"\($0)".contains(secret) } == true)
             try await cache.set(secret, "Ada")
-            for _ in 0..<2_000 { _ = try await cache.get(secret) }
+            for _ in 0..<2_000 {
+                _ = try await cache.get(secret)
+            }
             let form = "cache=sessions&form=Text&key=\(secret)"
             let found = try await RawRequest.roundTrip(
-                port, "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)")
+                port,
+                "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"
+            )
             #expect(found.contains("<dd>cached</dd>") && !found.contains(secret))
             for path in ["/", "/caches/sessions", "/peers/\(peers[0].id)", "/metrics"] {
                 let page = try await RawRequest.get(port, path)
@@ -128,7 +142,9 @@ import PeerCacheTestTraits
     }
 
     @Test func loaderErrorsAreHiddenIfALaterRegistrationMakesKeysSecret() async throws {
-        struct NoRow: Error { let key: String }
+        struct NoRow: Error {
+            let key: String
+        }
         try await withAdmin { peers, port in
             let cache = peers[0].cache("sessions", key: String.self, value: String.self) { throw NoRow(key: $0) }
             _ = peers[0].cache("sessions", key: String.self, value: String.self, options: .init(keysAreSecret: true))
@@ -149,10 +165,15 @@ import PeerCacheTestTraits
             // Another cache can evict sessions only if the sessions take up more than half of the store. Write enough sessions to exceed
             // that.
             let value = [UInt8](repeating: 1, count: 10_000)
-            for id in 0..<200 { try await sessions.set(id, value) }
-            var page = "", number = 0
+            for id in 0..<200 {
+                try await sessions.set(id, value)
+            }
+            var page = ""
+            var number = 0
             try await eventually("the pages cache fills its half of the store") {
-                for offset in 0..<500 { _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value } }
+                for offset in 0..<500 {
+                    _ = try await pages.getOrLoad("/login?utm=\(number + offset)") { value }
+                }
                 number += 500
                 page = try await RawRequest.get(port, "/")
                 return page.contains("<b>pages fills the memory but is rarely read</b>")
@@ -190,7 +211,9 @@ import PeerCacheTestTraits
                     connection.send("GET /healthz HTTP/1.1\r\n\r\n")
                     return (connection, try connection.readAll())
                 }
-                for (_, response) in answered { #expect(response.hasPrefix("HTTP/1.1 200")) }
+                for (_, response) in answered {
+                    #expect(response.hasPrefix("HTTP/1.1 200"))
+                }
             }
         }
     }
@@ -230,7 +253,8 @@ import PeerCacheTestTraits
             configuration: testConfiguration {
                 $0.admin = .init(port: 0)
                 $0.eventLoopGroup = group
-            })
+            }
+        )
         let error = try await expectError(.invalidConfiguration) { try await peer.run() }
         #expect(error?.message.contains("eventLoopGroup") == true)
     }
@@ -239,7 +263,9 @@ import PeerCacheTestTraits
         try await withAdmin(of: 3, configure: { $0.identity.name = "web-\(Int.random(in: 100...999))" }) { peers, port in
             let page = try await RawRequest.get(port, "/")
             #expect(page.contains("All 3 peers are healthy"), "\(page)")
-            for peer in peers { #expect(page.contains("/peers/\(peer.id)")) }
+            for peer in peers {
+                #expect(page.contains("/peers/\(peer.id)"))
+            }
             try await ScriptedPeer.join(peers[0], weight: 0, script: { $0 == .status ? .overloaded : nil }) { other, _ in
                 try await eventually("the scripted peer is listed") {
                     let page = try await RawRequest.get(port, "/")
@@ -252,21 +278,34 @@ import PeerCacheTestTraits
     @Test func malformedPeerStatusDoesNotBreakThePage() async throws {
         var status = try #require(ClusterFixture.three.status.reported.first)
         status.window = 0
-        (status.storeBytes, status.storeLimit, status.seconds, status.unsettled) = (.max, 1, .min, .max)
-        (status.processor, status.loopDelay, status.evictions) = (1e300, -1e300, .max)
+        status.storeBytes = .max
+        status.storeLimit = 1
+        status.seconds = .min
+        status.unsettled = .max
+        status.processor = 1e300
+        status.loopDelay = -1e300
+        status.evictions = .max
         status.readTrend = Array(repeating: .max, count: 10_000)
         for index in status.caches.indices {
-            (status.caches[index].near, status.caches[index].own, status.caches[index].loads) = (.max, .max, .max)
-            (status.caches[index].bytes, status.caches[index].entries, status.caches[index].reads) = (.max, .min, [.max, .max])
+            status.caches[index].near = .max
+            status.caches[index].own = .max
+            status.caches[index].loads = .max
+            status.caches[index].bytes = .max
+            status.caches[index].entries = .min
+            status.caches[index].reads = [.max, .max]
         }
-        for index in status.hotKeys.indices { (status.hotKeys[index].share, status.hotKeys[index].readsPerSecond) = (1e300, -1e300) }
+        for index in status.hotKeys.indices {
+            status.hotKeys[index].share = 1e300
+            status.hotKeys[index].readsPerSecond = -1e300
+        }
         let payloads = [
             [UInt8](try JSONEncoder().encode(status)), Array("{}".utf8), Array(repeating: UInt8(ascii: "["), count: 100_000), [],
         ]
         try await withAdmin { peers, port in
             for bytes in payloads {
                 try await ScriptedPeer.join(
-                    peers[0], weight: 0,
+                    peers[0],
+                    weight: 0,
                     answer: { request, connection in
                         guard request.kind == .status else { return false }
                         bytes.withUnsafeBytes { bytes in

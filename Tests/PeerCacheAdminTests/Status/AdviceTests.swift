@@ -10,7 +10,9 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct AdviceTests {
     private func status(_ change: (inout PeerStatus) -> Void) -> ClusterStatus {
         var status = ClusterFixture.three.status
-        for index in status.members.indices { status.members[index].updateStatus(change) }
+        for index in status.members.indices {
+            status.members[index].updateStatus(change)
+        }
         return status
     }
 
@@ -50,28 +52,38 @@ import PeerCacheTestTraits
         expect(.softTimeout, "`softTimeout`", slow)
         // With a `softTimeout` of zero, readers never wait for the loader.
         var zero = slow
-        for index in zero.members.indices { zero.members[index].updateStatus { $0.caches[0].costs?.softMilliseconds = 0 } }
+        for index in zero.members.indices {
+            zero.members[index].updateStatus { $0.caches[0].costs?.softMilliseconds = 0 }
+        }
         #expect(zero.findings.map(\.level) == [.good])
     }
 
     @Test func advisesMoreMemoryIfItWouldAddHits() {
         let reads = ClusterFixture.three.status.reported[0].caches.reduce(0.0) { $0 + Double($1.readCount) }
         let full = status { status in
-            (status.storeBytes, status.hitsLostByHalf, status.hitsGainedByDouble) = (status.storeLimit, reads / 10, reads / 12)
+            status.storeBytes = status.storeLimit
+            status.hitsLostByHalf = reads / 10
+            status.hitsGainedByDouble = reads / 12
             status.caches[0].misses += UInt64(reads / 5)
         }
         expect(.moreMemory, "`memory`", full)
         #expect(AdminPage(full, now: "").overview.text.contains("Hit ratio with half the memory: "))
         var roomy = full
-        for index in roomy.members.indices { roomy.members[index].updateStatus { $0.storeBytes = $0.storeLimit / 2 } }
+        for index in roomy.members.indices {
+            roomy.members[index].updateStatus { $0.storeBytes = $0.storeLimit / 2 }
+        }
         #expect(roomy.findings.map(\.level) == [.good])
     }
 
     /// The total must exclude two kinds of read that are not hits. In `loaded`, 60 of the 100 reads ran the loader. In `sessions`, which
     /// has no loader, 50 reads missed.
     @Test func totalHitsAreTheSumOfPerCacheHits() {
-        var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1), sessions = loaded
-        (loaded.peer, loaded.loads, sessions.own, sessions.misses) = (100, 60, 50, 50)
+        var loaded = CacheTotals(name: "loaded", isStrict: false, copies: 1)
+        var sessions = loaded
+        loaded.peer = 100
+        loaded.loads = 60
+        sessions.own = 50
+        sessions.misses = 50
         #expect(ClusterStatus.totals([loaded, sessions]).hits == 90)
     }
 
@@ -83,9 +95,13 @@ import PeerCacheTestTraits
 
     @Test func advisesWhenAllReplicasAreInOneZone() {
         var status = ClusterFixture.three.status
-        for index in status.members.indices { status.members[index].zone = "eu-1a" }
+        for index in status.members.indices {
+            status.members[index].zone = "eu-1a"
+        }
         expect(.oneZone, "another zone", status)
-        for index in status.members.indices { status.members[index].zone = "" }
+        for index in status.members.indices {
+            status.members[index].zone = ""
+        }
         #expect(status.findings.map(\.level) == [.good])
     }
 

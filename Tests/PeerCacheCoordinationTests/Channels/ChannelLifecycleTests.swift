@@ -12,7 +12,9 @@ import Testing
 private struct ClosureService: Service {
     let body: @Sendable () async throws -> Void
 
-    func run() async throws { try await body() }
+    func run() async throws {
+        try await body()
+    }
 }
 
 private struct OldPrice: Codable, Equatable, Sendable {
@@ -30,7 +32,9 @@ private struct IncompatiblePrice: Codable, Equatable, Sendable {
 }
 
 extension ChannelSubscription {
-    fileprivate func nextEvent() async -> SubscriptionEvent<Message>? { await first { _ in true } }
+    fileprivate func nextEvent() async -> SubscriptionEvent<Message>? {
+        await first { _ in true }
+    }
 }
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ChannelLifecycleTests {

@@ -9,7 +9,8 @@ import Testing
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct ClaimTests {
     @Test func claimExpiresOnTheManualClockAndRefusalsDoNotExtendIt() async throws {
-        let clock = ManualClock(), peer = try CachePeer.alone(clock: clock)
+        let clock = ManualClock()
+        let peer = try CachePeer.alone(clock: clock)
         let first = try #require(try await peer.claimWithToken("report", for: .hours(24)))
         clock.advance(by: .hours(24) - .seconds(1))
         #expect(try await !peer.claim("report", for: .hours(24)))
@@ -60,7 +61,11 @@ import Testing
                         group.addTask { try await peer.claim("\(day)", for: .hours(1)) ? day : nil }
                     }
                 }
-                return try await group.reduce(into: [Int]()) { if let day = $1 { $0.append(day) } }
+                return try await group.reduce(into: [Int]()) {
+                    if let day = $1 {
+                        $0.append(day)
+                    }
+                }
             }
             #expect(winners.sorted() == Array(0..<20))
         }
@@ -68,33 +73,43 @@ import Testing
 
     @Test func claimsSurviveACrashAndADeployToPeersThatHaveNotClaimedYet() async throws {
         try await withTestCluster(4) { cluster in
-            for day in 0..<30 { #expect(try await cluster.peers[0].claim("\(day)", for: .hours(1))) }
+            for day in 0..<30 {
+                #expect(try await cluster.peers[0].claim("\(day)", for: .hours(1)))
+            }
             try await cluster.kill(cluster.peers[0])
             for old in cluster.peers {
                 try await cluster.join()
                 try await cluster.stop(old)
             }
-            for day in 0..<30 { #expect(try await !cluster.peers[0].claim("\(day)", for: .hours(1))) }
+            for day in 0..<30 {
+                #expect(try await !cluster.peers[0].claim("\(day)", for: .hours(1)))
+            }
         }
     }
 
     /// Another region sends this request after a crash or an outage. Only the first peer has registered the cache of claims.
     @Test func claimsSurviveABulkInvalidationFromAnotherRegion() async throws {
         try await withTestCluster(4) { cluster throws in
-            let peer = cluster.peers[0], caller = peer.cluster
-            for day in 0..<30 { #expect(try await peer.claim("\(day)", for: .hours(1))) }
+            let peer = cluster.peers[0]
+            let caller = peer.cluster
+            for day in 0..<30 {
+                #expect(try await peer.claim("\(day)", for: .hours(1)))
+            }
             for host in cluster.peers.dropFirst() {
                 let message = Message(.invalidateBuckets(placement: caller.routing.digest), body: BucketSet.all.bytes)
                 #expect(await caller.call(host.cluster.me, message, timeout: caller.defaultTimeout).status == .ok)
             }
-            for day in 0..<30 { #expect(try await !peer.claim("\(day)", for: .hours(1))) }
+            for day in 0..<30 {
+                #expect(try await !peer.claim("\(day)", for: .hours(1)))
+            }
         }
     }
 
     /// The owner stores the claim, but its only replica is paused. The retry must not mistake that record for another caller's.
     @Test func unacknowledgedClaimIsGrantedOnRetry() async throws {
         let configure = { @Sendable (configuration: inout CachePeerConfiguration) in
-            (configuration.failureDetection, configuration.requestTimeout) = (.standard, .seconds(1))
+            configuration.failureDetection = .standard
+            configuration.requestTimeout = .seconds(1)
         }
         try await withTestCluster(2, configure: configure, prepare: { _ = $0.leaseCache("peercache.claims") }) { cluster in
             let peers = cluster.peers
@@ -160,7 +175,9 @@ import Testing
     @Test func minorityOfAPartitionCannotClaim() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }) { cluster in
             let peers = cluster.peers
-            for other in peers.dropFirst() { try await cluster.pause(other) }
+            for other in peers.dropFirst() {
+                try await cluster.pause(other)
+            }
             try await ClusterClock.sleep(for: .seconds(4))
             await #expect(throws: PeerCacheError.self) { try await peers[0].claim("report", for: .hours(1)) }
             #expect(peers[0].metric("claims_total", "failed") == 1)

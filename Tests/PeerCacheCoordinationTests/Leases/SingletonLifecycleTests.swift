@@ -8,12 +8,18 @@ import Testing
 @testable import PeerCacheCoordination
 @testable import PeerCacheTestSupport
 
-private func waitForCancellation() async { await ChangeSignal().wait { false } }
+private func waitForCancellation() async {
+    await ChangeSignal().wait { false }
+}
 
 extension CachePeer {
-    fileprivate func idleSingleton(_ name: String = "job") -> Singleton { singleton(name) { await waitForCancellation() } }
+    fileprivate func idleSingleton(_ name: String = "job") -> Singleton {
+        singleton(name) { await waitForCancellation() }
+    }
 
-    fileprivate func starts(of name: String = "job") -> UInt64 { leases.singletons[name]?.events.value(.started) ?? 0 }
+    fileprivate func starts(of name: String = "job") -> UInt64 {
+        leases.singletons[name]?.events.value(.started) ?? 0
+    }
 }
 
 /// Runs a singleton in a service group, and shuts the group down gracefully after `body`.
@@ -291,5 +297,7 @@ private func withObserver(of cluster: TestCluster, log: RecordedLog = RecordedLo
 
     private var sharedNameWarningCount: Int { warningCount("Two singletons have the same name") }
 
-    private func warningCount(_ start: String) -> Int { log.lines.count { $0.hasPrefix("warning \(start)") } }
+    private func warningCount(_ start: String) -> Int {
+        log.lines.count { $0.hasPrefix("warning \(start)") }
+    }
 }

@@ -18,12 +18,16 @@ private final class Job: Sendable {
 
     private let state = Lock<[Run]>([])
     private let name: String
-    private let requiresMajority: Bool, mayOverlap: Bool
+    private let requiresMajority: Bool
+    private let mayOverlap: Bool
     private let windDown: Duration
 
     /// - Parameter windDown: How long the work takes to end after it has been cancelled.
     init(name: String = "job", requiresMajority: Bool = false, mayOverlap: Bool = false, windDown: Duration = .milliseconds(100)) {
-        (self.name, self.requiresMajority, self.mayOverlap, self.windDown) = (name, requiresMajority, mayOverlap, windDown)
+        self.name = name
+        self.requiresMajority = requiresMajority
+        self.mayOverlap = mayOverlap
+        self.windDown = windDown
     }
 
     var runs: [Run] { state.withLock { $0 } }
@@ -43,7 +47,9 @@ private final class Job: Sendable {
     func run(on peers: [CachePeer], _ body: (CachePeer) async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
-            for peer in peers { group.addTask { try await self.singleton(on: peer).run() } }
+            for peer in peers {
+                group.addTask { try await self.singleton(on: peer).run() }
+            }
             try await body(try await start(1).peer)
         }
     }
@@ -58,8 +64,14 @@ private final class Job: Sendable {
 
 private func withStandardCluster(_ count: Int, _ body: (TestCluster) async throws -> Void) async throws {
     try await withTestCluster(
-        count, configure: { ($0.failureDetection, $0.isolationTimeout) = (.standard, .seconds(30)) },
-        prepare: { _ = $0.singleton("job") {} }, body)
+        count,
+        configure: {
+            $0.failureDetection = .standard
+            $0.isolationTimeout = .seconds(30)
+        },
+        prepare: { _ = $0.singleton("job") {} },
+        body
+    )
 }
 
 /// Returns a peer that does or does not own the key of the lease.
@@ -76,7 +88,9 @@ private func name(ownedBy peer: CachePeer) throws -> String {
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct SingletonTests {
     @Test func workKeepsRunningWhenTheManualClockAdvances() async throws {
-        let clock = ManualClock(), peer = try CachePeer.alone(clock: clock), job = Job()
+        let clock = ManualClock()
+        let peer = try CachePeer.alone(clock: clock)
+        let job = Job()
         try await job.run(on: [peer]) { _ in
             clock.advance(by: .hours(48))
             try await ClusterClock.sleep(for: .seconds(20))
@@ -106,7 +120,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
 
     @Test func workMovesWithinASecondOfAGracefulShutdown() async throws {
         try await withStandardCluster(3) { cluster in
-            let job = Job(), peers = cluster.peers
+            let job = Job()
+            let peers = cluster.peers
             let services = ServiceGroup(services: [job.singleton(on: peers[0])], logger: peers[0].logger)
             async let first: Void = services.run()
             try await job.start(1)
@@ -137,7 +152,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
 
     @Test func leaseIsRenewedUntilSlowWorkHasEnded() async throws {
         try await withStandardCluster(2) { cluster in
-            let job = Job(windDown: .seconds(15)), first = Task { try await job.singleton(on: cluster.peers[0]).run() }
+            let job = Job(windDown: .seconds(15))
+            let first = Task { try await job.singleton(on: cluster.peers[0]).run() }
             try await job.start(1)
             try await job.run(on: [cluster.peers[1]]) { _ in
                 first.cancel()
@@ -151,7 +167,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     @Test(arguments: [false, true], [3, 5])
     func workMovesWithin15SecondsAfterAMachineIsLost(ownsLease: Bool, peerCount: Int) async throws {
         try await withStandardCluster(peerCount) { cluster in
-            let job = Job(), holder = try peer(of: cluster, ownsLease: ownsLease)
+            let job = Job()
+            let holder = try peer(of: cluster, ownsLease: ownsLease)
             try await job.run(on: [holder]) { _ in
                 try await job.run(on: cluster.peers.filter { $0 !== holder }) { _ in
                     try await ClusterClock.sleep(for: .milliseconds(3010))
@@ -172,8 +189,10 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     @Test(arguments: [false, true], [(0, 0), (0, 1), (1, 0), (1, 1)])
     func workMovesWithin15SecondsAfterOneOfTwoMachinesIsLost(survivorHasLowerID: Bool, index: (holder: Int, owner: Int)) async throws {
         try await withStandardCluster(2) { cluster in
-            let peers = cluster.peers.sorted { ($0.cluster.me < $1.cluster.me) == survivorHasLowerID }, survivor = peers[0]
-            let job = Job(name: try name(ownedBy: peers[index.owner]), mayOverlap: true), holder = peers[index.holder]
+            let peers = cluster.peers.sorted { ($0.cluster.me < $1.cluster.me) == survivorHasLowerID }
+            let survivor = peers[0]
+            let job = Job(name: try name(ownedBy: peers[index.owner]), mayOverlap: true)
+            let holder = peers[index.holder]
             try await job.run(on: [holder]) { _ in
                 try await job.run(on: peers.filter { $0 !== holder }) { _ in
                     try await ClusterClock.sleep(for: .milliseconds(3010))
@@ -194,7 +213,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     @Test(arguments: [false, true], [Duration.seconds(7), .seconds(25)])
     func twoPeersOverlapOnlyInALongPartitionUnlessAMajorityIsRequired(requiresMajority: Bool, length: Duration) async throws {
         try await withStandardCluster(2) { cluster in
-            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, overlaps = !requiresMajority && length > .seconds(11)
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }
+            let overlaps = !requiresMajority && length > .seconds(11)
             let job = Job(requiresMajority: requiresMajority, mayOverlap: overlaps)
             try await job.run(on: [peers[0]]) { _ in
                 try await job.run(on: [peers[1]]) { _ in
@@ -206,7 +226,9 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                     try peers[0].setLink(to: peers[1], isBlocked: false)
                     try await ClusterClock.sleep(for: .seconds(20))
                     #expect(job.running.count == 1)
-                    if overlaps { #expect(job.running.first?.lease.token == highest) }
+                    if overlaps {
+                        #expect(job.running.first?.lease.token == highest)
+                    }
                 }
             }
         }
@@ -215,17 +237,26 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     /// The lost instance is replaced before or after the survivor has started alone. Each of them is likely to own some leases.
     @Test(arguments: [5, 20]) func replacementForOneOfTwoMachinesDoesNotStartASecondRun(seconds: Int) async throws {
         try await withStandardCluster(2) { cluster in
-            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }, jobs = (0..<10).map { Job(name: "job \($0)") }
+            let peers = cluster.peers.sorted { $0.cluster.me < $1.cluster.me }
+            let jobs = (0..<10).map { Job(name: "job \($0)") }
             let new = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[1].address)]))
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 let replacements = jobs.map { $0.singleton(on: new) }
-                for job in jobs { group.addTask { try await job.singleton(on: peers[1]).run() } }
-                for job in jobs { try await job.start(1) }
-                for peer in [peers[1], new] { try peers[0].setLink(to: peer, isBlocked: true) }
+                for job in jobs {
+                    group.addTask { try await job.singleton(on: peers[1]).run() }
+                }
+                for job in jobs {
+                    try await job.start(1)
+                }
+                for peer in [peers[1], new] {
+                    try peers[0].setLink(to: peer, isBlocked: true)
+                }
                 try await ClusterClock.sleep(for: .seconds(seconds))
                 try await new.start()
-                for singleton in replacements { group.addTask { try await singleton.run() } }
+                for singleton in replacements {
+                    group.addTask { try await singleton.run() }
+                }
                 try await ClusterClock.sleep(for: .seconds(9.5))
                 for _ in 0..<45 {
                     #expect(jobs.allSatisfy { $0.running.count == 1 })
@@ -239,7 +270,9 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     @Test(arguments: [false, true]) func newSingletonWaitsOnlyAfterARecentLoss(isRecent: Bool) async throws {
         try await withStandardCluster(3) { cluster in
             let peers = cluster.peers
-            for peer in peers.dropFirst() { try peers[0].setLink(to: peer, isBlocked: true) }
+            for peer in peers.dropFirst() {
+                try peers[0].setLink(to: peer, isBlocked: true)
+            }
             try await ClusterClock.sleep(for: .seconds(isRecent ? 15 : 80))
             let start = ClusterClock.monotonicNanoseconds
             try await Job().run(on: [peers[1]]) { _ in
@@ -250,7 +283,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
 
     @Test func observerOfOnePeerDoesNotStartASecondRun() async throws {
         try await withStandardCluster(1) { cluster in
-            let seeds = cluster.peers.compactMap(\.address), job = Job()
+            let seeds = cluster.peers.compactMap(\.address)
+            let job = Job()
             let observer = try CachePeer(configuration: testConfiguration(seeds: seeds) { $0.role = .observer })
             try await observer.start()
             try await job.run(on: cluster.peers) { _ in
@@ -264,10 +298,15 @@ private func name(ownedBy peer: CachePeer) throws -> String {
     @Test(arguments: [false, true])
     func workContinuesIfTheOwnerOfTheLeaseFails(isKilled: Bool) async throws {
         try await withStandardCluster(3) { cluster in
-            let job = Job(), owner = try peer(of: cluster, ownsLease: true)
+            let job = Job()
+            let owner = try peer(of: cluster, ownsLease: true)
             let others = cluster.peers.filter { $0 !== owner }
             try await job.run(on: others) { _ in
-                if isKilled { try await cluster.kill(owner) } else { try await cluster.pause(owner) }
+                if isKilled {
+                    try await cluster.kill(owner)
+                } else {
+                    try await cluster.pause(owner)
+                }
                 try await ClusterClock.sleep(for: .seconds(25))
                 #expect(job.runs.count == 1 && job.running.count == 1)
             }
@@ -303,8 +342,13 @@ private func name(ownedBy peer: CachePeer) throws -> String {
 
     @Test(arguments: [false, true])
     func workThatEndsByItselfIsLoggedAndRestarted(isThrowing: Bool) async throws {
-        let log = RecordedLog(), peer = try CachePeer.alone { $0.logger = log.logger }
-        let singleton = peer.singleton("job") { if isThrowing { throw ConditionTimeoutError(description: "no database") } }
+        let log = RecordedLog()
+        let peer = try CachePeer.alone { $0.logger = log.logger }
+        let singleton = peer.singleton("job") {
+            if isThrowing {
+                throw ConditionTimeoutError(description: "no database")
+            }
+        }
         let running = Task { try await singleton.run() }
         try await ClusterClock.sleep(for: .seconds(12))
         running.cancel()

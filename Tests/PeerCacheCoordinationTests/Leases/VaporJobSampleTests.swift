@@ -21,7 +21,9 @@ private final class Application {
     struct Lifecycle {
         var handlers: [any LifecycleHandler] = []
 
-        mutating func use(_ handler: any LifecycleHandler) { handlers.append(handler) }
+        mutating func use(_ handler: any LifecycleHandler) {
+            handlers.append(handler)
+        }
     }
 
     let environment: Environment
@@ -37,12 +39,14 @@ private final class Application {
 private struct Job: LifecycleHandler {
     let group: ServiceGroup
     let task: Task<Void?, Never>
+
     static func start(_ service: any Service, in app: Application) {
         let command = app.environment.arguments.dropFirst().first ?? "serve"
         guard command == "serve" || command.hasPrefix("-") else { return }
         let group = ServiceGroup(services: [service], logger: app.logger)
         app.lifecycle.use(Job(group: group, task: Task { try? await group.run() }))
     }
+
     func shutdownAsync(_ app: Application) async {
         await group.triggerGracefulShutdown()
         _ = await task.value

@@ -21,10 +21,14 @@ extension RateLimiter {
     /// Makes `count` requests one after another, and returns how many were allowed.
     func allowed(_ key: Key, of count: Int) async -> Int {
         var allowed = 0
-        for _ in 0..<count where await take(key).isAllowed { allowed += 1 }
+        for _ in 0..<count where await take(key).isAllowed {
+            allowed += 1
+        }
         return allowed
     }
 }
 
 /// Waits until no instance relies on a denial that it has remembered.
-func outlastRememberedDenials() async throws { try await ClusterClock.sleep(for: .milliseconds(101)) }
+func outlastRememberedDenials() async throws {
+    try await ClusterClock.sleep(for: .milliseconds(101))
+}

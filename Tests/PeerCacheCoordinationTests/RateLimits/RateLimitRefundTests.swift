@@ -66,7 +66,9 @@ import Testing
         let request = try #require(decoded)
         let (answer, content) = RateWindow.take(request, from: nil, now: 7)
         #expect(!answer.isAllowed)
-        if case .some = content { Issue.record("The owner has stored a window.") }
+        if case .some = content {
+            Issue.record("The owner has stored a window.")
+        }
     }
 
     @Test func decisionTellsWhetherWaitingCanHelp() async throws {

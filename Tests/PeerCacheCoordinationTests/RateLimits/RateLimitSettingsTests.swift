@@ -84,7 +84,9 @@ import Testing
     func oneNameWithDifferentSettingsWarnsOnce(limit: Int, minutes: Int) throws {
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
-        func warningCount() -> Int { log.lines.count { $0.hasPrefix("warning Rate limiters with the same name") } }
+        func warningCount() -> Int {
+            log.lines.count { $0.hasPrefix("warning Rate limiters with the same name") }
+        }
         _ = logins(peer)
         _ = logins(peer)
         #expect(warningCount() == 0)

@@ -10,14 +10,19 @@ import Testing
 /// Makes requests from ten concurrent callers on each limiter, and returns how many were allowed.
 private func compete(_ limiters: [RateLimiter<String>], for key: String, each count: Int) async -> Int {
     await withTaskGroup(of: Int.self) { group in
-        for limiter in limiters { for _ in 0..<10 { group.addTask { await limiter.allowed(key, of: count) } } }
+        for limiter in limiters {
+            for _ in 0..<10 {
+                group.addTask { await limiter.allowed(key, of: count) }
+            }
+        }
         return await group.reduce(0, +)
     }
 }
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct RateLimiterTests {
     @Test func windowFollowsTheManualClock() async throws {
-        let clock = ManualClock(), limiter = logins(try CachePeer.alone(clock: clock))
+        let clock = ManualClock()
+        let limiter = logins(try CachePeer.alone(clock: clock))
         #expect(await limiter.take("ada") == RateLimitDecision(isAllowed: true, remaining: 4, resetAfter: .seconds(60), isLocal: false))
         clock.advance(by: .seconds(20))
         #expect(await limiter.allowed("ada", of: 10) == 4)
@@ -32,13 +37,18 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
     @Test func deniedCostIsNotCounted() async throws {
         let limiter = logins(try CachePeer.alone(clock: ManualClock()))
         #expect(await limiter.take("ada", cost: 3).remaining == 2)
-        for cost in [3, 6, .max] { #expect(await limiter.take("ada", cost: cost).retryAfter == .seconds(60)) }
-        for cost in [0, -1, .min] { #expect(await limiter.take("ada", cost: cost).remaining == 2) }
+        for cost in [3, 6, .max] {
+            #expect(await limiter.take("ada", cost: cost).retryAfter == .seconds(60))
+        }
+        for cost in [0, -1, .min] {
+            #expect(await limiter.take("ada", cost: cost).remaining == 2)
+        }
         #expect(await limiter.take("ada", cost: 2).isAllowed)
     }
 
     @Test func keysOfAnyLengthAreCountedSeparately() async throws {
-        let limiter = logins(try CachePeer.alone()), long = String(repeating: "x", count: 100_000)
+        let limiter = logins(try CachePeer.alone())
+        let long = String(repeating: "x", count: 100_000)
         for key in ["", long + "a", long + "b"] {
             #expect(await limiter.take(key).isLocal == false)
             #expect(await limiter.allowed(key, of: 10) == 4)
@@ -74,7 +84,9 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
 
     @Test func takeSendsOneRequestAndAFloodSendsNoMore() async throws {
         try await withTestCluster(2, prepare: { _ = logins($0) }) { cluster in
-            let caller = cluster.peers[0], key = try key(ownedBy: cluster.peers[1]), before = caller.snapshot().peerRequests
+            let caller = cluster.peers[0]
+            let key = try key(ownedBy: cluster.peers[1])
+            let before = caller.snapshot().peerRequests
             #expect(await logins(caller).allowed(key, of: 5000) == 5)
             #expect(caller.snapshot().peerRequests - before == 5)
         }
@@ -82,12 +94,16 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
 
     @Test func countsSurviveARollingDeploy() async throws {
         try await withTestCluster(3, prepare: { _ = logins($0) }) { cluster in
-            for client in 0..<30 { #expect(await logins(cluster.peers[0]).allowed("\(client)", of: 3) == 3) }
+            for client in 0..<30 {
+                #expect(await logins(cluster.peers[0]).allowed("\(client)", of: 3) == 3)
+            }
             for old in cluster.peers {
                 try await cluster.join()
                 try await cluster.stop(old)
             }
-            for client in 0..<30 { #expect(await logins(cluster.peers[0]).allowed("\(client)", of: 10) == 2) }
+            for client in 0..<30 {
+                #expect(await logins(cluster.peers[0]).allowed("\(client)", of: 10) == 2)
+            }
         }
     }
 
@@ -97,7 +113,11 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             let load = Task {
                 var rounds = 0
                 while (try? await ClusterClock.sleep(for: .milliseconds(1))) != nil {
-                    await Task { for client in 0..<10 { _ = await limiter.take("\(client)") } }.value
+                    await Task {
+                        for client in 0..<10 {
+                            _ = await limiter.take("\(client)")
+                        }
+                    }.value
                     rounds += 1
                 }
                 return rounds
@@ -109,13 +129,16 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             load.cancel()
             let rounds = await load.value
             #expect(rounds > 0)
-            for client in 0..<10 { #expect(await limiter.take("\(client)", cost: 0).remaining == 1_000_000 - rounds) }
+            for client in 0..<10 {
+                #expect(await limiter.take("\(client)", cost: 0).remaining == 1_000_000 - rounds)
+            }
         }
     }
 
     @Test func replicaContinuesTheCountAfterACrash() async throws {
         try await withTestCluster(3, prepare: { _ = logins($0) }) { cluster in
-            let peers = cluster.peers, key = try key(ownedBy: peers[2])
+            let peers = cluster.peers
+            let key = try key(ownedBy: peers[2])
             #expect(await logins(peers[0]).allowed(key, of: 3) == 3)
             try await ClusterClock.sleep(for: .milliseconds(10))
             try await cluster.kill(peers[2])
@@ -125,10 +148,13 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
 
     @Test func countsLocallyWithoutWaitingWhileTheOwnerIsPaused() async throws {
         try await withTestCluster(3, configure: { $0.failureDetection = .standard }, prepare: { _ = logins($0) }) { cluster in
-            let peers = cluster.peers, limiter = logins(peers[0]), key = try key(ownedBy: peers[2])
+            let peers = cluster.peers
+            let limiter = logins(peers[0])
+            let key = try key(ownedBy: peers[2])
             #expect(await limiter.allowed(key, of: 2) == 2)
             try await cluster.pause(peers[2])
-            let first = await limiter.take(key), start = ClusterClock.monotonicNanoseconds
+            let first = await limiter.take(key)
+            let start = ClusterClock.monotonicNanoseconds
             #expect(first.isLocal && first.remaining == 2)
             #expect(await limiter.allowed(key, of: 10) == 2)
             #expect(elapsed(since: start) == .zero)
@@ -143,8 +169,11 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
     @Test(arguments: [false, true])
     func limitIsExactIfTheOwnerHasNotCreatedTheLimiter(hasOtherLimiter: Bool) async throws {
         try await withTestCluster(3) { cluster in
-            let peers = cluster.peers, limiters = peers.prefix(2).map { logins($0, limit: 30) }
-            if hasOtherLimiter { _ = peers[2].rateLimiter("other", key: Int.self, limit: 1, per: .seconds(1)) }
+            let peers = cluster.peers
+            let limiters = peers.prefix(2).map { logins($0, limit: 30) }
+            if hasOtherLimiter {
+                _ = peers[2].rateLimiter("other", key: Int.self, limit: 1, per: .seconds(1))
+            }
             try await eventually("the cache is announced") { peers[2].engine.caches["peercache.limit.logins"] != nil }
             #expect(await compete(limiters, for: try key(ownedBy: peers[2]), each: 5) == 30)
         }
@@ -152,7 +181,8 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
 
     @Test func floodOfKeysStaysWithinItsMemoryOnEveryPeer() async throws {
         try await withTestCluster(2, configure: { $0.memory = .megabytes(8) }) { cluster in
-            let peers = cluster.peers, limiter = logins(peers[0])
+            let peers = cluster.peers
+            let limiter = logins(peers[0])
             // The second peer stores counts without having created this limiter.
             _ = peers[1].rateLimiter("other", key: Int.self, limit: 1, per: .seconds(1))
             let sessions = peers[0].cache("sessions", key: Int.self, value: String.self, options: .init(nearFor: .zero))
@@ -160,11 +190,19 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             let session = String(repeating: "s", count: 2000)
             var sessionCount = 0
             while sessionCount < 5000, peers.map({ $0.snapshot() }).allSatisfy({ $0.storeBytesMax - $0.storeBytes > 1400 << 10 }) {
-                for id in sessionCount..<sessionCount + 20 { try await sessions.set(id, session) }
+                for id in sessionCount..<sessionCount + 20 {
+                    try await sessions.set(id, session)
+                }
                 sessionCount += 20
             }
             await withDiscardingTaskGroup { group in
-                for caller in 0..<100 { group.addTask { for client in 0..<200 { _ = await limiter.take("\(caller) \(client)") } } }
+                for caller in 0..<100 {
+                    group.addTask {
+                        for client in 0..<200 {
+                            _ = await limiter.take("\(caller) \(client)")
+                        }
+                    }
+                }
             }
             for peer in peers {
                 let usage = try #require(peer.snapshot().caches["peercache.limit.logins"])
@@ -178,8 +216,10 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
 
     @Test func ownerRejectsMalformedRequests() async throws {
         try await withTestCluster(2, prepare: { _ = logins($0) }) { cluster in
-            let caller = cluster.peers[0].cluster, owner = cluster.peers[1].cluster.me
-            let valid = RateLimitRequest(limit: 1, period: 1, cost: 1).bytes, name = "peercache.limit.logins"
+            let caller = cluster.peers[0].cluster
+            let owner = cluster.peers[1].cluster.me
+            let valid = RateLimitRequest(limit: 1, period: 1, cost: 1).bytes
+            let name = "peercache.limit.logins"
             let requests = [
                 (name, Array(valid.dropLast())), (name, RateLimitRequest(limit: 1, period: .max, cost: 1).bytes), ("users", valid),
             ]
@@ -191,11 +231,14 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
     }
 
     @Test func formatsAreStable() throws {
-        let request = RateLimitRequest(limit: 5, period: 256, cost: 1), zeros = [UInt8](repeating: 0, count: 6)
+        let request = RateLimitRequest(limit: 5, period: 256, cost: 1)
+        let zeros = [UInt8](repeating: 0, count: 6)
         #expect(request.bytes == [zeros, [0, 5], zeros, [1, 0], zeros, [0, 1]].flatMap(\.self))
         let (answer, content) = RateWindow.take(request, from: nil, now: 7)
         #expect(Array(answer.buffer.readableBytesView) == [[1], zeros, [0, 1], zeros, [1, 0]].flatMap(\.self))
-        guard case .value(let stored, _, _, _) = content else { throw ConditionTimeoutError(description: "No window was stored.") }
+        guard case .value(let stored, _, _, _) = content else {
+            throw ConditionTimeoutError(description: "No window was stored.")
+        }
         #expect(Array(stored.readableBytesView) == [zeros, [0, 7], zeros, [0, 1]].flatMap(\.self))
     }
 }

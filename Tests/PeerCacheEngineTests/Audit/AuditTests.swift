@@ -19,7 +19,11 @@ import PeerCacheTestTraits
     private static let audit = CacheOptions.Audit.every(.milliseconds(200), grace: .seconds(1))
     private let rows = Rows()
 
-    init() { for key in 0..<100 { rows.set(key, "old") } }
+    init() {
+        for key in 0..<100 {
+            rows.set(key, "old")
+        }
+    }
 
     private func cache(_ peer: CachePeer, _ options: CacheOptions = .init(audit: audit)) -> Cache<Int, String> {
         peer.cache("products", key: Int.self, value: String.self, options: options) { [rows] in rows.query($0) }
@@ -31,13 +35,23 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [false, true]) func staleValueIsRemovedAndReported(isStrict: Bool) async throws {
-        let log = RecordedLog(), options = CacheOptions(copies: 3, readFrom: isStrict ? 2 : 1, ackedBy: 2, audit: Self.audit)
-        try await withTestCluster(3, configure: { ($0.logger, $0.minimumPeers) = (log.logger, 2) }, prepare: { _ = cache($0, options) }) {
+        let log = RecordedLog()
+        let options = CacheOptions(copies: 3, readFrom: isStrict ? 2 : 1, ackedBy: 2, audit: Self.audit)
+        try await withTestCluster(
+            3,
+            configure: {
+                $0.logger = log.logger
+                $0.minimumPeers = 2
+            },
+            prepare: { _ = cache($0, options) }
+        ) {
             cluster in
             let products = cache(cluster.peers[0])
             let pages = cluster.peers[0].cache("pages", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
             try await cluster.settle()
-            for key in 0..<10 { _ = try await pages.getOrLoad(key) { try await products.get(key) } }
+            for key in 0..<10 {
+                _ = try await pages.getOrLoad(key) { try await products.get(key) }
+            }
             cluster.clock.advance(by: .seconds(240))
             rows.set(7, "new")
             rows.set(8, nil)
@@ -71,20 +85,27 @@ import PeerCacheTestTraits
                 try await products.get($0)
             }
             try await cluster.settle()
-            for key in 0..<100 { try await pages.expect(key, "old") }
+            for key in 0..<100 {
+                try await pages.expect(key, "old")
+            }
             // After this pause, the audit has used up the reads that built the pages.
             try await ClusterClock.sleep(for: .seconds(5))
-            for key in 0..<100 { rows.set(key, "new") }
+            for key in 0..<100 {
+                rows.set(key, "new")
+            }
             try await eventually("every product is reported") {
                 try await ClusterClock.sleep(for: .milliseconds(100))
                 return totals(cluster.peers).stale == 100
             }
-            for key in 0..<100 { try await pages.expect(key, "new") }
+            for key in 0..<100 {
+                try await pages.expect(key, "new")
+            }
         }
     }
 
     @Test func secretKeysAreHiddenAndStaleAbsencesAreFound() async throws {
-        let log = RecordedLog(), peer = try CachePeer.alone { $0.logger = log.logger }
+        let log = RecordedLog()
+        let peer = try CachePeer.alone { $0.logger = log.logger }
         let products = cache(peer, .init(absentFor: .seconds(600), keysAreSecret: true, audit: Self.audit))
         try await products.expect(4711, nil)
         rows.set(4711, "new")
@@ -97,7 +118,9 @@ import PeerCacheTestTraits
 
     @Test func auditsAreOffByDefaultAndBoundedOtherwise() async throws {
         for (audit, expected) in [(CacheOptions.Audit.off, 0...0), (.every(.seconds(1), keys: 5), 45...55)] {
-            let peer = try CachePeer.alone(), products = cache(peer, .init(nearFor: .zero, audit: audit)), before = rows.queries
+            let peer = try CachePeer.alone()
+            let products = cache(peer, .init(nearFor: .zero, audit: audit))
+            let before = rows.queries
             for _ in 0..<100 {
                 _ = try await products.getMany(0..<100)
                 try await ClusterClock.sleep(for: .milliseconds(100))
@@ -108,7 +131,8 @@ import PeerCacheTestTraits
     }
 
     @Test func keysThatAreNotReadAreNotAudited() async throws {
-        let peer = try CachePeer.alone(), products = cache(peer)
+        let peer = try CachePeer.alone()
+        let products = cache(peer)
         try await products.set(1, "unread")
         try await products.expect(2, "old")
         try await ClusterClock.sleep(for: .seconds(5))
@@ -116,7 +140,8 @@ import PeerCacheTestTraits
     }
 
     @Test func invalidationWithinTheGracePeriodIsNotReported() async throws {
-        let peer = try CachePeer.alone(), products = cache(peer)
+        let peer = try CachePeer.alone()
+        let products = cache(peer)
         try await products.expect(1, "old")
         rows.set(1, "new")
         try await eventually("the value is checked") { totals([peer]).audits > 0 }
@@ -128,14 +153,16 @@ import PeerCacheTestTraits
     }
 
     @Test func failingAndHangingLoadersAreNotReported() async throws {
-        let peer = try CachePeer.alone(), source = TestSource()
+        let peer = try CachePeer.alone()
+        let source = TestSource()
         let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(1), audit: Self.audit)
         let products = peer.cache("products", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
         let behaviors: [(TestSource.Behavior, isCompared: Bool)] = [
             (.value("old"), true), (.failure, false), (.hang, false), (.value("old"), true),
         ]
         for (behavior, isCompared) in behaviors {
-            let audits = totals([peer]).audits, loads = source.loads
+            let audits = totals([peer]).audits
+            let loads = source.loads
             source.answers(behavior)
             try await products.expect(1, "old")
             try await ClusterClock.sleep(for: .seconds(3))
@@ -145,7 +172,8 @@ import PeerCacheTestTraits
     }
 
     @Test func lowerSourceVersionIsNotStale() async throws {
-        let peer = try CachePeer.alone(), version = Lock(1)
+        let peer = try CachePeer.alone()
+        let version = Lock(1)
         let cache = peer.cache("c", key: Int.self, value: Int.self, codec: .json.versioned { UInt64($0) }) { _ in version.withLock { $0 } }
         try await cache.set(1, 2)
         #expect(try await peer.checkCachedValues() == 1)
@@ -156,10 +184,14 @@ import PeerCacheTestTraits
     /// A value that is not `Equatable`.
     private struct Profile: Codable {
         enum Kind: Codable {
-            case guest, member
+            case guest
+            case member
             case staff(level: Int)
         }
-        struct Address: Codable { var lines: Set<String> }
+
+        struct Address: Codable {
+            var lines: Set<String>
+        }
 
         var roles = Set(0..<40)
         var addresses = [1: Address(lines: ["a", "b", "c"]), 2: Address(lines: [])]
@@ -169,12 +201,26 @@ import PeerCacheTestTraits
     }
 
     @Test func equalValuesThatEncodeDifferentlyAreNotStale() async throws {
-        let peer = try CachePeer.alone(), calls = Lock(0), profile = Lock(Profile())
+        let peer = try CachePeer.alone()
+        let calls = Lock(0)
+        let profile = Lock(Profile())
         // The codec appends more white space with every call, so no two encodings are the same.
         let codec = ValueCodec<Profile>(
             name: "padded",
-            encode: { ByteBuffer(bytes: try JSONEncoder().encode($0) + repeatElement(32, count: calls.withLock { ($0 += 1, $0).1 })) },
-            decode: ValueCodec<Profile>.json.decode)
+            encode: {
+                ByteBuffer(
+                    bytes: try JSONEncoder().encode($0)
+                        + repeatElement(
+                            32,
+                            count: calls.withLock { count in
+                                count += 1
+                                return count
+                            }
+                        )
+                )
+            },
+            decode: ValueCodec<Profile>.json.decode
+        )
         let cache = peer.cache("c", key: Int.self, value: Profile.self, codec: codec) { _ in profile.withLock { $0 } }
         let changes: [(inout Profile) -> Void] = [
             { $0.roles.insert(99) }, { $0.addresses[2]?.lines = ["d"] }, { $0.addresses[3] = .init(lines: []) }, { $0.kind = .member },
@@ -190,13 +236,20 @@ import PeerCacheTestTraits
     }
 
     @Test func valueThatDiffersOnEveryLoadIsNotStale() async throws {
-        let peer = try CachePeer.alone(), calls = Lock(0)
-        _ = try await peer.cache("c", key: Int.self, value: Int.self) { _ in calls.withLock { ($0 += 1, $0).1 } }.get(1)
+        let peer = try CachePeer.alone()
+        let calls = Lock(0)
+        _ = try await peer.cache("c", key: Int.self, value: Int.self) { _ in
+            calls.withLock { count in
+                count += 1
+                return count
+            }
+        }.get(1)
         #expect(try await peer.checkCachedValues() == 1)
     }
 
     @Test func valueThatContainsTheTimeInSecondsIsNotStale() async throws {
-        let peer = try CachePeer.alone(), options = CacheOptions(nearFor: .zero, audit: Self.audit)
+        let peer = try CachePeer.alone()
+        let options = CacheOptions(nearFor: .zero, audit: Self.audit)
         let products = peer.cache("products", key: Int.self, value: Int64.self, options: options) { _ in
             ClusterClock.monotonicNanoseconds / 1_000_000_000
         }
@@ -212,7 +265,8 @@ import PeerCacheTestTraits
         try await withTestCluster(1) { cluster in
             let log = RecordedLog()
             let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) {
-                ($0.role, $0.logger) = (.observer, log.logger)
+                $0.role = .observer
+                $0.logger = log.logger
             }
             let observer = try CachePeer(configuration: configuration)
             _ = cache(observer)
@@ -226,9 +280,13 @@ import PeerCacheTestTraits
         try await withTestCluster(3) { cluster in
             let products = cache(cluster.peers[0], .init())
             try await cluster.settle()
-            for key in 0..<100 { try await products.expect(key, "old") }
+            for key in 0..<100 {
+                try await products.expect(key, "old")
+            }
             #expect(try await cluster.checkCachedValues() == 100)
-            for key in 10..<40 { rows.set(key, "new") }
+            for key in 10..<40 {
+                rows.set(key, "new")
+            }
             let error = await #expect(throws: StaleValuesError.self) { try await cluster.checkCachedValues() }
             #expect(error?.values == (10..<40).map { "products: \($0)" } && error?.description.contains("and 10 more") == true)
             await products.invalidate(Array(10..<40))
@@ -247,13 +305,19 @@ import PeerCacheTestTraits
     /// Writers invalidate up to half a second after their commit, so that many audits fall between the two. Every peer is replaced.
     @Test(.sweep, arguments: Seeds.chosen([1]))
     func hundredThousandAuditsDuringWritesAndADeployReportNothing(seed: UInt64) async throws {
-        let random = Lock(SeededRandom(seed: seed)), source = Lock([Int](repeating: 0, count: 2_000)), raced = Lock(0)
+        let random = Lock(SeededRandom(seed: seed))
+        let source = Lock([Int](repeating: 0, count: 2_000))
+        let raced = Lock(0)
         let uninvalidated = Lock([Int](repeating: 0, count: 2_000))
         let options = CacheOptions(nearFor: .zero, audit: .every(.milliseconds(100), keys: 1_024))
-        @Sendable func pick(_ count: Int) -> Int { random.withLock { Int.random(in: 0..<count, using: &$0) } }
+        @Sendable func pick(_ count: Int) -> Int {
+            random.withLock { Int.random(in: 0..<count, using: &$0) }
+        }
         @Sendable func products(_ peer: CachePeer) -> Cache<Int, String> {
             peer.cache("products", key: Int.self, value: String.self, options: options) { key in
-                if uninvalidated.withLock({ $0[key] > 0 }) { raced.withLock { $0 += 1 } }
+                if uninvalidated.withLock({ $0[key] > 0 }) {
+                    raced.withLock { $0 += 1 }
+                }
                 return "\(source.withLock { $0[key] })"
             }
         }
@@ -266,7 +330,8 @@ import PeerCacheTestTraits
                     for worker in 0..<21 {
                         group.addTask { @Sendable in
                             while isRunning.withLock({ $0 }) {
-                                let cache = active[pick(active.count)], key = pick(2_000)
+                                let cache = active[pick(active.count)]
+                                let key = pick(2_000)
                                 if worker == 0 {
                                     _ = try await cache.getMany(0..<2_000)
                                     try await ClusterClock.sleep(for: .milliseconds(100))

@@ -13,11 +13,14 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct KeysTests {
     /// Returns the keys of all pages, and checks that the cursor advances.
     private func all<Key>(_ cache: Cache<Key, String>) async throws -> [Key] {
-        var keys: [Key] = [], cursor: Int? = 0
+        var keys: [Key] = []
+        var cursor: Int? = 0
         while let from = cursor {
             let page = try await cache.keys(from: from)
             keys += page.keys
-            if let next = page.next { #expect(next > from) }
+            if let next = page.next {
+                #expect(next > from)
+            }
             cursor = page.next
         }
         return keys
@@ -28,16 +31,24 @@ import PeerCacheTestTraits
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
             let other = peers.map { $0.cache("other", key: Int.self, value: String.self) }[0]
             #expect(try await all(caches[0]).isEmpty)
-            for key in 0..<1_200 { try await caches[key % 3].set(key, "v", ttl: key % 3 == 0 ? .zero : nil) }
-            for key in 0..<100 { try await other.set(-key, "other") }
-            for key in stride(from: 1, to: 1_200, by: 3) { try await caches[0].remove(key) }
+            for key in 0..<1_200 {
+                try await caches[key % 3].set(key, "v", ttl: key % 3 == 0 ? .zero : nil)
+            }
+            for key in 0..<100 {
+                try await other.set(-key, "other")
+            }
+            for key in stride(from: 1, to: 1_200, by: 3) {
+                try await caches[0].remove(key)
+            }
             for cache in caches {
                 #expect(try await all(cache).sorted() == Array(stride(from: 2, to: 1_200, by: 3)))
             }
             let first = try await caches[0].keys()
             let long = (0..<600).map { "\($0) " + String(repeating: "long", count: 120) }
             let texts = peers.map { $0.cache("long", key: String.self, value: String.self) }
-            for key in long { try await texts[0].set(key, "v") }
+            for key in long {
+                try await texts[0].set(key, "v")
+            }
             #expect(try await texts[1].keys().next != nil, "the keys need more than one page")
             #expect(try await all(texts[2]).sorted() == long.sorted())
             #expect(try await caches[0].keys(from: .max).next == nil)
@@ -52,7 +63,8 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let options = CacheOptions(absentFor: .seconds(60))
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: options) { $0 == 1 ? "v" : nil }
-            let values = [try await cache.get(1), try await cache.get(2)], keys = try await all(cache)
+            let values = [try await cache.get(1), try await cache.get(2)]
+            let keys = try await all(cache)
             #expect(values == ["v", nil] && keys == [1])
         }
     }
@@ -61,10 +73,15 @@ import PeerCacheTestTraits
         try await withCluster(of: 4, configure: { $0.minimumPeers = 3 }) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)) }
             try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
-            for key in 0..<300 { try await caches[key % 4].set(key, "v") }
-            for key in 0..<100 { try await caches[key % 4].remove(key) }
+            for key in 0..<300 {
+                try await caches[key % 4].set(key, "v")
+            }
+            for key in 0..<100 {
+                try await caches[key % 4].remove(key)
+            }
             // Each key has three voters. One voter misses the removal of key 299, and one voter misses the write of key 300.
-            let untyped = caches[0].untyped, stamp = untyped.cluster.makeStamp(above: .zero)
+            let untyped = caches[0].untyped
+            let stamp = untyped.cluster.makeStamp(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
                 let voters = untyped.cluster.table.routing.replicas(untyped.hash(key.keyBytes), copies: 3)
                 return voters.compactMap { voter in caches.first { $0.untyped.cluster.me == voter }?.untyped }
@@ -78,7 +95,9 @@ import PeerCacheTestTraits
                     value.withUnsafeBytes { #expect(voter.apply(.value($0, ttl: nil, .explicit), to: key, stamp: stamp) == .stored) }
                 }
             }
-            for cache in caches { #expect(try await all(cache).sorted() == Array(100..<299) + [300]) }
+            for cache in caches {
+                #expect(try await all(cache).sorted() == Array(100..<299) + [300])
+            }
         }
     }
 
@@ -86,7 +105,9 @@ import PeerCacheTestTraits
     @Test func listingMissesNoKeyWhilePeersJoinAndLeave() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
-            for key in 0..<5_000 { try await caches[0].set(key, "v") }
+            for key in 0..<5_000 {
+                try await caches[0].set(key, "v")
+            }
             let isDone = Lock(false)
             let listing = Task {
                 var lists = 0

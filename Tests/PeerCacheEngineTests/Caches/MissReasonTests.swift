@@ -12,10 +12,16 @@ import PeerCacheTestTraits
     private let clock = ManualClock()
 
     private func expect(
-        _ reason: MissReason, of cache: Cache<Int, String>, keys: Range<Int>, sourceLocation: SourceLocation = #_sourceLocation
+        _ reason: MissReason,
+        of cache: Cache<Int, String>,
+        keys: Range<Int>,
+        sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let before = cache.untyped.counters.value(reason.wire.counter), misses = cache.untyped.counters.misses
-        for key in keys { _ = try await cache.get(key) }
+        let before = cache.untyped.counters.value(reason.wire.counter)
+        let misses = cache.untyped.counters.misses
+        for key in keys {
+            _ = try await cache.get(key)
+        }
         let counted = cache.untyped.counters.value(reason.wire.counter) - before
         #expect(counted == cache.untyped.counters.misses - misses && counted > 0, "\(reason)", sourceLocation: sourceLocation)
     }
@@ -26,25 +32,35 @@ import PeerCacheTestTraits
         try await expect(.neverHeld, of: cache, keys: 0..<20)
         #expect(try await cache.explain(1).lastEvent?.loss == .neverHeld)
 
-        for key in 100..<120 { try await cache.set(key, "x", ttl: .seconds(10)) }
+        for key in 100..<120 {
+            try await cache.set(key, "x", ttl: .seconds(10))
+        }
         #expect(try await cache.explain(100).lastEvent == KeyEvent(loss: nil, millisecondsAgo: 0, peer: peer.id))
         clock.advance(by: .seconds(12))
         try await expect(.expired, of: cache, keys: 100..<120)
         let expired = try #require(try await cache.explain(100).lastEvent)
         #expect(expired.loss == .expired && expired.peer == peer.id && (expired.millisecondsAgo ?? -1) <= 2_200)
 
-        for key in 200..<220 { try await cache.set(key, "x") }
-        for key in 200..<220 { try await cache.remove(key) }
+        for key in 200..<220 {
+            try await cache.set(key, "x")
+        }
+        for key in 200..<220 {
+            try await cache.remove(key)
+        }
         clock.advance(by: .seconds(3))
         try await expect(.removed, of: cache, keys: 200..<220)
         #expect(try await cache.explain(200).lastEvent == KeyEvent(loss: .removed, millisecondsAgo: 3_000, peer: peer.id))
 
-        for key in 300..<320 { try await cache.set(key, "x", tags: ["t"]) }
+        for key in 300..<320 {
+            try await cache.set(key, "x", tags: ["t"])
+        }
         try await cache.removeAll(tagged: "t")
         try await expect(.removedByTag, of: cache, keys: 300..<320)
 
         let text = String(repeating: "x", count: 10_000)
-        for key in 1000..<1200 { try await cache.set(key, text) }
+        for key in 1000..<1200 {
+            try await cache.set(key, text)
+        }
         try await expect(.evicted, of: cache, keys: 1000..<1200)
     }
 
@@ -57,7 +73,9 @@ import PeerCacheTestTraits
         try await expect(.neverHeld, of: cache, keys: 0..<20)
         clock.advance(by: .seconds(11))
         try await expect(.expired, of: cache, keys: 0..<20)
-        for key in 0..<20 { try await cache.remove(key) }
+        for key in 0..<20 {
+            try await cache.remove(key)
+        }
         try await expect(.removed, of: cache, keys: 0..<20)
     }
 
@@ -65,13 +83,19 @@ import PeerCacheTestTraits
         struct Broken: Error {}
         let isBroken = Lock(false)
         let codec = ValueCodec<String>(
-            name: "s", encode: { ByteBuffer(string: $0) },
+            name: "s",
+            encode: { ByteBuffer(string: $0) },
             decode: { bytes in
-                if isBroken.withLock({ $0 }) { throw Broken() }
+                if isBroken.withLock({ $0 }) {
+                    throw Broken()
+                }
                 return String(buffer: bytes)
-            })
+            }
+        )
         let cache = try CachePeer.alone().cache("c", key: Int.self, value: String.self, codec: codec, options: .init(nearFor: .zero))
-        for key in 0..<20 { try await cache.set(key, "x") }
+        for key in 0..<20 {
+            try await cache.set(key, "x")
+        }
         isBroken.withLock { $0 = true }
         try await expect(.undecodable, of: cache, keys: 0..<20)
     }
@@ -102,16 +126,26 @@ import PeerCacheTestTraits
             cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
             try await cluster.settle()
-            for key in 0..<200 { try await caches[0].set(key, "x") }
-            for key in 0..<100 { try await caches[0].remove(key) }
-            for key in 0..<100 { #expect(try await caches[0].getOrLoad(key) { nil } == nil) }
+            for key in 0..<200 {
+                try await caches[0].set(key, "x")
+            }
+            for key in 0..<100 {
+                try await caches[0].remove(key)
+            }
+            for key in 0..<100 {
+                #expect(try await caches[0].getOrLoad(key) { nil } == nil)
+            }
             #expect(caches[0].untyped.counters.value(.missedRemoved) == 100 && caches[0].untyped.counters.misses == 100)
             var lost: [Int] = []
-            for key in 100..<200 where try await caches[0].explain(key).owner == cluster.peers[2].id { lost.append(key) }
+            for key in 100..<200 where try await caches[0].explain(key).owner == cluster.peers[2].id {
+                lost.append(key)
+            }
             #expect(lost.count > 5)
             try await cluster.kill(cluster.peers[2])
             try await cluster.settle()
-            for key in lost { #expect(try await caches[0].getOrLoad(key) { "y" } == "y") }
+            for key in lost {
+                #expect(try await caches[0].getOrLoad(key) { "y" } == "y")
+            }
             #expect(caches[0].untyped.counters.value(.missedLost) == UInt64(lost.count))
         }
     }

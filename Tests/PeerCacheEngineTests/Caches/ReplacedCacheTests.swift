@@ -27,7 +27,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: [false, true]) func invalidationsReachBothCaches(fromOldInstance: Bool) async throws {
         try await withTestCluster(2) { cluster in
-            let (old, new) = (oldCache(cluster), newCache(cluster))
+            let old = oldCache(cluster)
+            let new = newCache(cluster)
             try await waitUntilLinked(cluster)
             for key in Self.keys {
                 try await old.set(key, "1", tags: ["row:\(key)"])
@@ -43,7 +44,11 @@ import PeerCacheTestTraits
                 #expect(try await old.getMany(Self.keys).isEmpty)
                 #expect(try await new.getMany(Self.keys).isEmpty)
             }
-            if fromOldInstance { try await invalidate(old) } else { try await invalidate(new) }
+            if fromOldInstance {
+                try await invalidate(old)
+            } else {
+                try await invalidate(new)
+            }
         }
     }
 

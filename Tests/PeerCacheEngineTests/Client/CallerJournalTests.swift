@@ -19,11 +19,17 @@ import PeerCacheTestTraits
     @Test func entriesAreRemovedOnceWritesAreReplicated() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers)
-            for key in 0..<300 { try await caches[0].set(key, "v") }
-            for key in 0..<50 { try await caches[0].remove(key) }
+            for key in 0..<300 {
+                try await caches[0].set(key, "v")
+            }
+            for key in 0..<50 {
+                try await caches[0].remove(key)
+            }
             try await eventually("all writes are replicated") { peers[0].snapshot().journalEntries == 0 }
             #expect(peers[0].snapshot().journalOverflows == 0)
-            for key in 0..<300 { try await caches[1].expect(key, key < 50 ? nil : "v") }
+            for key in 0..<300 {
+                try await caches[1].expect(key, key < 50 ? nil : "v")
+            }
         }
     }
 
@@ -34,11 +40,14 @@ import PeerCacheTestTraits
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
             var keys: [Int] = []
             try await ScriptedPeer.join(
-                peers[0], weight: 1,
+                peers[0],
+                weight: 1,
                 answer: { request, connection in
                     guard request.kind == .set || request.kind == .inspect || request.kind == .readClock else { return false }
                     var response = WireResponse(id: request.id, status: request.kind == .inspect ? .absent : .ok)
-                    if request.kind == .set { response.stamp = written }
+                    if request.kind == .set {
+                        response.stamp = written
+                    }
                     connection.respond(response)
                     return true
                 }
@@ -64,7 +73,11 @@ import PeerCacheTestTraits
                 peers.allSatisfy { $0.snapshot().memberCount == 2 } && peers[0].snapshot().journalEntries == 0
                     && peers[0].cluster.counters.value(.journalReplays) == 20
             }
-            for key in keys { for cache in caches { try await cache.expect(key, nil) } }
+            for key in keys {
+                for cache in caches {
+                    try await cache.expect(key, nil)
+                }
+            }
         }
     }
 
@@ -76,11 +89,14 @@ import PeerCacheTestTraits
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
             var keys: [Int] = []
             try await ScriptedPeer.join(
-                peers[0], weight: 1,
+                peers[0],
+                weight: 1,
                 answer: { request, connection in
                     guard request.kind == .set || request.kind == .inspect || request.kind == .readClock else { return false }
                     var response = WireResponse(id: request.id, status: request.kind == .inspect ? .absent : .ok)
-                    if request.kind == .set { response.stamp = written }
+                    if request.kind == .set {
+                        response.stamp = written
+                    }
                     connection.respond(response)
                     return true
                 }
@@ -109,7 +125,11 @@ import PeerCacheTestTraits
                 peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                     && peers[0].snapshot().journalEntries == 0
             }
-            for key in keys { for cache in caches { try await cache.expect(key, "new") } }
+            for key in keys {
+                for cache in caches {
+                    try await cache.expect(key, "new")
+                }
+            }
         }
     }
 
@@ -119,11 +139,14 @@ import PeerCacheTestTraits
             let caches = try await caches(peers)
             let written = Stamp(clock: ClusterClock.wallMilliseconds << 16, origin: 1)
             try await ScriptedPeer.join(
-                peers[0], weight: 1,
+                peers[0],
+                weight: 1,
                 answer: { request, connection in
                     guard request.kind == .set || request.kind == .inspect else { return false }
                     var response = WireResponse(id: request.id, status: request.kind == .inspect ? .absent : .ok)
-                    if request.kind == .set { response.stamp = written }
+                    if request.kind == .set {
+                        response.stamp = written
+                    }
                     connection.respond(response)
                     return true
                 }
@@ -131,13 +154,16 @@ import PeerCacheTestTraits
                 try await eventually("all peers know the owner and serve their slots") {
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
-                let routing = peers[0].cluster.table.routing, hash = { caches[0].untyped.hash($0.keyBytes) } as (Int) -> UInt64
+                let routing = peers[0].cluster.table.routing
+                let hash = { caches[0].untyped.hash($0.keyBytes) } as (Int) -> UInt64
                 let unresponsiveKey = try #require((0..<1_000).first { routing.owner(hash($0)) == unresponsive.id })
                 // The unresponsive peer is not a replica of these keys.
                 let otherKeys = (0..<1_000).filter { routing.replicas(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }
                 try await caches[0].set(unresponsiveKey, "v")
                 try await eventually("the unresponsive owner is polled") { unresponsive.count(of: .readClock) > 0 }
-                for key in otherKeys.prefix(10) { try await caches[0].set(key, "v") }
+                for key in otherKeys.prefix(10) {
+                    try await caches[0].set(key, "v")
+                }
                 try await eventually("the other owner has answered") { peers[0].snapshot().journalEntries == 1 }
             }
         }

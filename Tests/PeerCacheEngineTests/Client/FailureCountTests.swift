@@ -14,7 +14,9 @@ import PeerCacheTestTraits
 
     private func errors(_ cache: Cache<some Any, some Any>) -> [Kind: UInt64] {
         var counts: [Kind: UInt64] = [:]
-        for kind in Kind.allCases where cache.untyped.errors.value(kind) > 0 { counts[kind] = cache.untyped.errors.value(kind) }
+        for kind in Kind.allCases where cache.untyped.errors.value(kind) > 0 {
+            counts[kind] = cache.untyped.errors.value(kind)
+        }
         return counts
     }
 
@@ -22,7 +24,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { peer in
                 peer.cache("failing", key: String.self, value: String.self, options: .init(nearFor: .zero)) { key -> String? in
-                    if key.hasPrefix("bad") { throw Broken() }
+                    if key.hasPrefix("bad") {
+                        throw Broken()
+                    }
                     return key
                 }
             }
@@ -30,7 +34,9 @@ import PeerCacheTestTraits
             try await cache.expect("good", "good")
             #expect(errors(cache) == [:])
             // Some keys are loaded locally and throw `Broken`. The rest are loaded on the other peer.
-            for number in 0..<20 { await #expect(throws: (any Error).self) { try await cache.get("bad \(number)") } }
+            for number in 0..<20 {
+                await #expect(throws: (any Error).self) { try await cache.get("bad \(number)") }
+            }
             #expect(errors(cache) == [.loadFailed: 20])
             await #expect(throws: (any Error).self) { try await cache.getMany(["good", "bad"]) }
             #expect(errors(cache) == [.loadFailed: 21])
@@ -86,7 +92,9 @@ import PeerCacheTestTraits
     }
 
     @Test func keysInMessagesAreTruncatedAndEscaped() {
-        func text(_ key: String) -> String { "\(KeyText(Array(key.utf8), isSecret: false))" }
+        func text(_ key: String) -> String {
+            "\(KeyText(Array(key.utf8), isSecret: false))"
+        }
         let long = String(repeating: "a", count: 63)
         #expect(text("user 7") == "\"user 7\"")
         #expect("\(KeyText([0x41], isSecret: true))" == "(secret)")

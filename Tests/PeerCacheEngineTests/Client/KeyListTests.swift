@@ -16,8 +16,13 @@ import PeerCacheTestTraits
     private struct DoubleEncodedKey: CacheKey {
         let number: Int
 
-        init(number: Int) { self.number = number }
-        init?(keyBytes: UnsafeRawBufferPointer) { return nil }
+        init(number: Int) {
+            self.number = number
+        }
+
+        init?(keyBytes: UnsafeRawBufferPointer) {
+            return nil
+        }
 
         func withKeyBytes<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
             _ = try number.withKeyBytes(body)
@@ -32,10 +37,14 @@ import PeerCacheTestTraits
         let keys = (0..<Int.random(in: 0...3000, using: &random)).map { _ in
             (0..<Int.random(in: 0...3, using: &random)).map { _ in UInt8.random(in: 0...20, using: &random) }
         }
-        var list = KeyList(count: Bool.random(using: &random) ? keys.count : 0, secret), distinct: [[UInt8]] = [], seen: Set<[UInt8]> = []
+        var list = KeyList(count: Bool.random(using: &random) ? keys.count : 0, secret)
+        var distinct: [[UInt8]] = []
+        var seen: Set<[UInt8]> = []
         for key in keys {
             _ = key.withUnsafeBytes { list.insert($0) }
-            if seen.insert(key).inserted { distinct.append(key) }
+            if seen.insert(key).inserted {
+                distinct.append(key)
+            }
         }
         #expect((0..<list.count).map { Array(list.bytes[list[$0]]) } == distinct, "PEERCACHE_SEED=\(seed)")
         #expect(list.hashes == distinct.map { $0.withUnsafeBytes(secret.hash) }, "PEERCACHE_SEED=\(seed)")
@@ -50,7 +59,9 @@ import PeerCacheTestTraits
             let keys = ["\u{e9}", "e\u{301}"]
             try await cache.set(keys[0], [1])
             for value in [nil, [2] as [UInt8]?] {
-                if let value { try await cache.set(keys[1], value) }
+                if let value {
+                    try await cache.set(keys[1], value)
+                }
                 for requested in [keys, keys.reversed()] {
                     try await expectError(.ambiguousKeys) { _ = try await cache.getMany(requested) }
                 }
@@ -64,7 +75,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache("two-faced", key: DoubleEncodedKey.self, value: [UInt8].self)
             let keys = (0..<50).map(DoubleEncodedKey.init)
-            for key in keys { try await cache.set(key, [UInt8(key.number)]) }
+            for key in keys {
+                try await cache.set(key, [UInt8(key.number)])
+            }
             let found = try await cache.getMany(keys)
             #expect(found.allSatisfy { $0.value == [UInt8($0.key.number)] })
             #expect(found.count == 50)

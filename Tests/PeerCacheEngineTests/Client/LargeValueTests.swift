@@ -16,15 +16,20 @@ import PeerCacheTestTraits
         configuration.minimumPeers = 2
     }
 
-    private func value(_ id: Int) -> [UInt8] { [UInt8](repeating: UInt8(truncatingIfNeeded: id), count: Self.bytes) }
+    private func value(_ id: Int) -> [UInt8] {
+        [UInt8](repeating: UInt8(truncatingIfNeeded: id), count: Self.bytes)
+    }
 
     private func withCaches(
-        _ options: CacheOptions, loader: (@Sendable (Int) async throws -> [UInt8]?)? = nil,
+        _ options: CacheOptions,
+        loader: (@Sendable (Int) async throws -> [UInt8]?)? = nil,
         _ body: ([Cache<Int, [UInt8]>]) async throws -> Void
     ) async throws {
         try await withCluster(of: max(2, options.copies), configure: Self.configure) { peers in
             let caches = peers.map { peer in
-                if let loader { return peer.cache("large", key: Int.self, value: [UInt8].self, options: options, loader: loader) }
+                if let loader {
+                    return peer.cache("large", key: Int.self, value: [UInt8].self, options: options, loader: loader)
+                }
                 return peer.cache("large", key: Int.self, value: [UInt8].self, options: options)
             }
             try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 && $0.readiness.isReady } }
@@ -37,10 +42,18 @@ import PeerCacheTestTraits
         await withTaskGroup(of: String?.self) { group in
             for id in ids {
                 group.addTask {
-                    do { return try await body(id) ? nil : "\(id): wrong value" } catch { return "\(id): \(error)" }
+                    do {
+                        return try await body(id) ? nil : "\(id): wrong value"
+                    } catch {
+                        return "\(id): \(error)"
+                    }
                 }
             }
-            return await group.reduce(into: []) { if let text = $1 { $0.append(text) } }
+            return await group.reduce(into: []) {
+                if let text = $1 {
+                    $0.append(text)
+                }
+            }
         }
     }
 
@@ -73,7 +86,9 @@ import PeerCacheTestTraits
             var ids: [Int] = []
             for id in 0..<1000 where ids.count < 10 {
                 let explanation = try await caches[3].explain(id)
-                if explanation.isOwnedHere || explanation.replicas.contains(peers[3].id) { continue }
+                if explanation.isOwnedHere || explanation.replicas.contains(peers[3].id) {
+                    continue
+                }
                 ids.append(id)
                 try await caches[0].set(id, [UInt8](repeating: 7, count: 1_000_000))
             }
@@ -96,8 +111,12 @@ import PeerCacheTestTraits
         try await withReader { peer, cache, ids in
             let reading = (0..<3000).map { number in Task { try await cache.get(ids[number % ids.count]) } }
             try await Task.sleep(for: .milliseconds(600))
-            for task in reading { task.cancel() }
-            for task in reading { _ = await task.result }
+            for task in reading {
+                task.cancel()
+            }
+            for task in reading {
+                _ = await task.result
+            }
             let requestsInFlight = { peer.cluster.directory.all().reduce(0) { $0 + $1.requestsInFlight } }
             try await eventually("the requests are cancelled", seconds: 2) { requestsInFlight() < 10 }
         }
@@ -114,12 +133,18 @@ import PeerCacheTestTraits
     @Test func cancelledReadsReleaseTheirCapacity() async throws {
         try await withCaches(CacheOptions(copies: 1, nearFor: .zero)) { caches in
             let ids = Array(0..<20)
-            for id in ids { try await caches[0].set(id, value(id)) }
+            for id in ids {
+                try await caches[0].set(id, value(id))
+            }
             for round in 0..<40 {
                 let reading = ids.map { id in Task { try await caches[round % 2].get(id) } }
                 try await Task.sleep(for: .milliseconds(round % 8))
-                for task in reading { task.cancel() }
-                for task in reading { _ = await task.result }
+                for task in reading {
+                    task.cancel()
+                }
+                for task in reading {
+                    _ = await task.result
+                }
             }
             for cache in caches {
                 let readFailures = await failures(ids + ids) { try await cache.get($0) == self.value($0) }

@@ -22,19 +22,29 @@ import PeerCacheTestTraits
     /// - Returns: Whether the read waited for the miss.
     private func readWaitsForOwner(respond: @escaping @Sendable (UInt64, PeerConnection) -> Void) async throws -> Bool {
         let answer: ScriptedPeer.Responder = { request, connection in
-            if request.kind == .get { respond(request.id, connection) }
+            if request.kind == .get {
+                respond(request.id, connection)
+            }
             return request.kind == .get
         }
-        let hasWaited = Lock(false), group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let hasWaited = Lock(false)
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         defer { group.shutdownGracefully { _ in } }
-        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(
+            testConfiguration {
+                $0.identity.weight = 0
+                $0.requestTimeout = .seconds(1)
+            }
+        ) { peer in
             let cache = peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero, throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, group: group, script: { _ in .ok }, answer: answer) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
                 do {
                     _ = try await cache.get(1)
                     hasWaited.withLock { $0 = true }
-                } catch let error as PeerCacheError { #expect(error.code == .peerUnreachable) }
+                } catch let error as PeerCacheError {
+                    #expect(error.code == .peerUnreachable)
+                }
             }
         }
         return hasWaited.withLock { $0 }
@@ -45,7 +55,9 @@ import PeerCacheTestTraits
         try await eventually("the read gives up") {
             let refuses = Lock(isRetry)
             return try await !readWaitsForOwner { id, connection in
-                if refuses.withLock({ exchange(&$0, with: false) }) { return connection.respond(WireResponse(id: id, status: .notOwner)) }
+                if refuses.withLock({ exchange(&$0, with: false) }) {
+                    return connection.respond(WireResponse(id: id, status: .notOwner))
+                }
                 Thread.sleep(forTimeInterval: 1.45)
                 connection.respond(WireResponse(id: id, status: .absent))
             }

@@ -16,18 +16,27 @@ import PeerCacheTestTraits
     /// After a network fault, a new connection to a replica can work while replicated writes are still stuck on the old connection.
     @Test func replicaCopiesSlotAgainIfReplacedConnectionBreaks() async throws {
         try await withTestCluster(2, prepare: { _ = Self.rows($0) }) { cluster in
-            let (owner, replica) = (cluster.peers[0].cluster, cluster.peers[1].cluster), rows = Self.rows(cluster.peers[1])
+            let owner = cluster.peers[0].cluster
+            let replica = cluster.peers[1].cluster
+            let rows = Self.rows(cluster.peers[1])
             let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.untyped.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
             // This connection never sends anything.
             let replaced = PeerConnection(
-                id: .max, record: current.record, channel: current.channel, sealer: nil, usesTLS: false, clock: owner.clock,
-                limits: ConnectionLimits())
+                id: .max,
+                record: current.record,
+                channel: current.channel,
+                sealer: nil,
+                usesTLS: false,
+                clock: owner.clock,
+                limits: ConnectionLimits()
+            )
             owner.directory.add(replaced)
             owner.directory.retire(replaced.id)
 
             try await rows.set(key, "v")
-            let requests = owner.counters.value(.peerRequests), pulled = replica.counters.value(.bytesPulled)
+            let requests = owner.counters.value(.peerRequests)
+            let pulled = replica.counters.value(.bytesPulled)
             try await eventually("the owner has polled several times") { owner.counters.value(.peerRequests) > requests + 5 }
             #expect(cluster.peers[1].snapshot().journalEntries == 1, "The write must not count as replicated yet.")
 

@@ -15,7 +15,11 @@ import PeerCacheTestTraits
 /// Tests reads of values whose replicas are all unresponsive.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct UnreachableTests {
     private func outcome(_ read: () async throws -> String?) async -> String {
-        do { return try await read() ?? "nil" } catch { return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)" }
+        do {
+            return try await read() ?? "nil"
+        } catch {
+            return (error as? PeerCacheError).map { "\($0.code)" } ?? "\(error)"
+        }
     }
 
     /// The unreachable owner must stay a member during this test. If it were removed, a new owner would take over. The new owner would know
@@ -26,7 +30,8 @@ import PeerCacheTestTraits
                 let options = CacheOptions(copies: 1, nearFor: .zero, loadTimeout: .milliseconds(100), throwsIfUnreachable: throwing)
                 return peer.cache(name, key: Int.self, value: String.self, options: options)
             }
-            let sessions = cache("sessions", throwing: true), pages = cache("pages", throwing: false)
+            let sessions = cache("sessions", throwing: true)
+            let pages = cache("pages", throwing: false)
             try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }) { _, _ in
                 try await eventually("both peers are in the placement") {
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
@@ -34,7 +39,8 @@ import PeerCacheTestTraits
                 func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
                     try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) == isOwn })
                 }
-                let session = try key(of: sessions, isOwn: false), page = try key(of: pages, isOwn: false)
+                let session = try key(of: sessions, isOwn: false)
+                let page = try key(of: pages, isOwn: false)
                 #expect(await outcome { try await sessions.get(session) } == "peerUnreachable")
                 #expect(await outcome { try await sessions.getIfPresent(session) } == "peerUnreachable")
                 #expect(await outcome { try await pages.get(page) } == "nil")
@@ -44,7 +50,12 @@ import PeerCacheTestTraits
     }
 
     @Test func ownerThatIsShuttingDownIsNotAMiss() async throws {
-        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(500)) }) { peer in
+        try await withRunningPeer(
+            testConfiguration {
+                $0.identity.weight = 0
+                $0.requestTimeout = .milliseconds(500)
+            }
+        ) { peer in
             let sessions = peer.cache("sessions", key: Int.self, value: String.self, options: .init(throwsIfUnreachable: true))
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .get ? .shuttingDown : .ok }) { owner, _ in
                 try await eventually("the scripted peer owns all keys") { peer.cluster.table.routing.owner(0) == owner.id }
@@ -80,23 +91,32 @@ import PeerCacheTestTraits
     @Test func expiredTakeoverRequestsAreNotAnswered() async throws {
         try await withTestCluster(2) { cluster in
             try await cluster.settle()
-            let peer = cluster.peers[0], requester = cluster.peers[1].cluster.me
+            let peer = cluster.peers[0]
+            let requester = cluster.peers[1].cluster.me
             #expect(
                 peer.engine.replicator.respond(to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: 0)
-                    == nil)
+                    == nil
+            )
             #expect(
                 peer.engine.replicator.respond(
-                    to: SlotSet(Slot.all), of: requester, placement: peer.cluster.table.routing.digest, until: .max)
-                    != nil)
+                    to: SlotSet(Slot.all),
+                    of: requester,
+                    placement: peer.cluster.table.routing.digest,
+                    until: .max
+                )
+                    != nil
+            )
         }
     }
 
     @Test func expiredSealRequestsAreNotAnswered() async throws {
-        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2), sizes = try #require(options.quorumSizes)
+        let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+        let sizes = try #require(options.quorumSizes)
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { peer in
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: options)
         } _: { cluster in
-            let peer = cluster.peers[0], seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
+            let peer = cluster.peers[0]
+            let seal = Seal(placement: peer.cluster.table.routing.digest, slots: SlotSet(), isQuery: true)
             func answer(until deadline: Int64) async -> SealResponse? {
                 await withCheckedContinuation { continuation in
                     peer.voters.respond(seal, sizes, until: deadline) { continuation.resume(returning: $0) }

@@ -30,7 +30,8 @@ import PeerCacheTestTraits
 
     /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys.
     private func withOwner(
-        requestTimeout: Duration, script: @escaping ScriptedPeer.Script = { _ in nil },
+        requestTimeout: Duration,
+        script: @escaping ScriptedPeer.Script = { _ in nil },
         _ body: (Cluster, Cache<Int, String>, ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let configuration = testConfiguration { configuration in
@@ -92,7 +93,9 @@ import PeerCacheTestTraits
             for key in 0..<20 {
                 try await caches[0].set(key, "v")
                 try await caches[0].set(key, "over", ttl: .zero)
-                for cache in caches { try await cache.expect(key, nil) }
+                for cache in caches {
+                    try await cache.expect(key, nil)
+                }
             }
         }
     }
@@ -102,7 +105,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
             let caches = peers.map { $0.cache("confirmed", key: Int.self, value: Int.self, options: options) }
-            for key in 0..<40 { try await caches[key % 2].set(key, 1, ttl: .milliseconds(20)) }
+            for key in 0..<40 {
+                try await caches[key % 2].set(key, 1, ttl: .milliseconds(20))
+            }
             for key in 0..<4 {
                 try await caches[0].set(key, 1, ttl: .milliseconds(150))
                 var exists = true
@@ -126,8 +131,8 @@ import PeerCacheTestTraits
                 try await eventually("there is a connection") {
                     cluster.directory.connection(to: owner.id)?.state.withLock(\.isClosed) == false
                 }
-                let closedConnection = try #require(cluster.directory.connection(to: owner.id)),
-                    errors = cluster.counters.value(.peerErrors)
+                let closedConnection = try #require(cluster.directory.connection(to: owner.id))
+                let errors = cluster.counters.value(.peerErrors)
                 closedConnection.closed()
                 let writing = Task { try await write() }
                 try await eventually("the write fails on the closed connection") { cluster.counters.value(.peerErrors) > errors }

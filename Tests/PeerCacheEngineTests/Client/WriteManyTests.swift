@@ -18,7 +18,9 @@ import PeerCacheTestTraits
             try await caches[0].setMany(Dictionary(uniqueKeysWithValues: Self.keys.map { ($0, "v\($0)") }))
             // With `copies: 1`, the batch needs only a few requests per owner. With more copies, this peer also sends requests to replicate
             // its own keys, so the test does not check the count.
-            if copies == 1 { #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20) }
+            if copies == 1 {
+                #expect(cluster.peers[0].cluster.counters.value(.peerRequests) - requests < 20)
+            }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)
                 #expect(found.count == Self.keys.count && found.allSatisfy { $0.value == "v\($0.key)" })
@@ -31,16 +33,25 @@ import PeerCacheTestTraits
                 #expect(count == 3)
             }
             try await caches[1].removeMany([1, 2, 3, 4])
-            for cache in caches { try await eventually("the keys are removed") { try await cache.getMany([1, 2, 3]).isEmpty } }
+            for cache in caches {
+                try await eventually("the keys are removed") { try await cache.getMany([1, 2, 3]).isEmpty }
+            }
         }
     }
 
     /// The batch is several times larger than the send queue of a connection.
     @Test func largeBatchDropsNoReplicatedWrites() async throws {
-        try await withTestCluster(2, configure: { ($0.memory, $0.limits.valueBytesMax) = (.megabytes(32), 100_000) }) { cluster in
+        try await withTestCluster(
+            2,
+            configure: {
+                $0.memory = .megabytes(32)
+                $0.limits.valueBytesMax = 100_000
+            }
+        ) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: [UInt8].self) }
             try await cluster.settle()
-            let value = [UInt8](repeating: 1, count: 10_000), errors = cluster.peers[0].cluster.counters.value(.peerErrors)
+            let value = [UInt8](repeating: 1, count: 10_000)
+            let errors = cluster.peers[0].cluster.counters.value(.peerErrors)
             // While the peer is paused, the values queue up in the connection.
             try await cluster.pause(cluster.peers[1])
             async let written: Void = caches[0].setMany(Dictionary(uniqueKeysWithValues: (0..<1_600).map { ($0, value) }))

@@ -18,7 +18,9 @@ import PeerCacheTestTraits
 
     /// Three levels of caches. Fragment n shows product n, and page n shows fragment n.
     private struct Shop: Sendable {
-        let products: Strings, fragments: Strings, pages: Strings
+        let products: Strings
+        let fragments: Strings
+        let pages: Strings
 
         init(_ peer: CachePeer, _ rows: Rows, builds: Rows = Rows(), options: CacheOptions = .init(nearFor: .seconds(600))) {
             let products = Self.products(peer, rows, options)
@@ -29,7 +31,8 @@ import PeerCacheTestTraits
                 _ = builds.query(id)
                 return "[\(try await fragments.get(id) ?? "none")]"
             }
-            (self.products, self.fragments) = (products, fragments)
+            self.products = products
+            self.fragments = fragments
         }
 
         static func products(_ peer: CachePeer, _ rows: Rows, _ options: CacheOptions = .init()) -> Strings {
@@ -39,12 +42,18 @@ import PeerCacheTestTraits
         }
     }
 
-    private let rows = Rows(), builds = Rows()
+    private let rows = Rows()
+    private let builds = Rows()
 
-    init() { for key in 0..<400 { rows.set(key, "old") } }
+    init() {
+        for key in 0..<400 {
+            rows.set(key, "old")
+        }
+    }
 
     private func withShops(
-        _ options: CacheOptions = .init(nearFor: .seconds(600)), _ body: (TestCluster, [Shop]) async throws -> Void
+        _ options: CacheOptions = .init(nearFor: .seconds(600)),
+        _ body: (TestCluster, [Shop]) async throws -> Void
     ) async throws {
         let make = { @Sendable [rows, builds] in Shop($0, rows, builds: builds, options: options) }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = make($0) }) {
@@ -53,7 +62,9 @@ import PeerCacheTestTraits
     }
 
     private func expect(_ caches: [Strings], _ key: Int, _ value: String?, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-        for cache in caches { try await cache.expect(key, value, sourceLocation: sourceLocation) }
+        for cache in caches {
+            try await cache.expect(key, value, sourceLocation: sourceLocation)
+        }
     }
 
     /// Registers a cache without a loader that depends on the products.
@@ -66,32 +77,57 @@ import PeerCacheTestTraits
     }
 
     enum Change: CaseIterable {
-        case invalidate, invalidateMany, set, setMany, remove, removeMany, update, tag, removeTag, removeAll, bytes
+        case invalidate
+        case invalidateMany
+        case set
+        case setMany
+        case remove
+        case removeMany
+        case update
+        case tag
+        case removeTag
+        case removeAll
+        case bytes
     }
 
     @Test(arguments: Change.allCases) func everyKindOfChangeReachesAllLevels(change: Change) async throws {
         try await withShops { cluster, shops in
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(old)]") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(old)]")
+            }
             #expect(builds.queries == Self.keys.count)
             for key in 0..<6 {
                 let products = shops[key % 3].products
                 rows.set(key, "new")
                 switch change {
-                case .invalidate: await products.invalidate(key)
-                case .invalidateMany: await products.invalidate([key, 300])
-                case .set: try await products.set(key, "new")
-                case .setMany: try await products.setMany([key: "new", 300: "new"])
-                case .remove: try await products.remove(key)
-                case .removeMany: try await products.removeMany([key, 300])
-                case .update: try await products.update(key) { $0 = "new" }
-                case .tag: await products.invalidate(tagged: "row:\(key)")
-                case .removeTag: try await products.removeAll(tagged: "row:\(key)")
-                case .removeAll: try await products.removeAll()
-                case .bytes: try await ByteCache(cluster.peers[key % 3], "products").remove(key.keyBytes)
+                case .invalidate:
+                    await products.invalidate(key)
+                case .invalidateMany:
+                    await products.invalidate([key, 300])
+                case .set:
+                    try await products.set(key, "new")
+                case .setMany:
+                    try await products.setMany([key: "new", 300: "new"])
+                case .remove:
+                    try await products.remove(key)
+                case .removeMany:
+                    try await products.removeMany([key, 300])
+                case .update:
+                    try await products.update(key) { $0 = "new" }
+                case .tag:
+                    await products.invalidate(tagged: "row:\(key)")
+                case .removeTag:
+                    try await products.removeAll(tagged: "row:\(key)")
+                case .removeAll:
+                    try await products.removeAll()
+                case .bytes:
+                    try await ByteCache(cluster.peers[key % 3], "products").remove(key.keyBytes)
                 }
                 try await expect(shops.map(\.pages), key, "[(new)]")
             }
-            for key in 6..<12 { try await expect(shops.map(\.pages), key, "[(old)]") }
+            for key in 6..<12 {
+                try await expect(shops.map(\.pages), key, "[(old)]")
+            }
             #expect(builds.queries == Self.keys.count + (change == .removeAll ? 12 : 6), "other pages stay cached")
         }
     }
@@ -101,27 +137,47 @@ import PeerCacheTestTraits
             for key in Self.keys {
                 try await expect(shops.map(\.pages), key, "[(old)]")
                 rows.set(key, "new")
-                if key < 6 { await shops[0].products.invalidate(key) } else { await shops[0].products.invalidate(tagged: "row:\(key)") }
+                if key < 6 {
+                    await shops[0].products.invalidate(key)
+                } else {
+                    await shops[0].products.invalidate(tagged: "row:\(key)")
+                }
                 try await expect(shops.map(\.pages), key, "[(new)]")
             }
             #expect(builds.queries == 2 * Self.keys.count)
         }
     }
 
-    enum Read: CaseIterable { case get, getMany, getIfPresent, getOrLoad, childTask, taskGroup }
+    enum Read: CaseIterable {
+        case get
+        case getMany
+        case getIfPresent
+        case getOrLoad
+        case childTask
+        case taskGroup
+    }
 
-    @Test(arguments: Read.allCases, [Duration.zero, .seconds(600)]) func everyKindOfReadIsRecorded(read: Read, nearFor: Duration)
+    @Test(arguments: Read.allCases, [Duration.zero, .seconds(600)]) func everyKindOfReadIsRecorded(
+        read: Read,
+        nearFor: Duration
+    )
         async throws
     {
         try await withShops(CacheOptions(nearFor: nearFor)) { [rows] cluster, shops in
-            let lists = try await lists(cluster, shops), products = shops[0].products
+            let lists = try await lists(cluster, shops)
+            let products = shops[0].products
             func build(_ key: Int) async throws -> String? {
                 switch read {
-                case .get: try await products.get(key)
-                case .getMany: try await products.getMany([key, 100, 101])[key]
-                case .getIfPresent: try await products.getIfPresent(key)
-                case .getOrLoad: try await products.getOrLoad(key) { rows.query(key) }
-                case .childTask: try await Task { try await products.get(key) }.value
+                case .get:
+                    try await products.get(key)
+                case .getMany:
+                    try await products.getMany([key, 100, 101])[key]
+                case .getIfPresent:
+                    try await products.getIfPresent(key)
+                case .getOrLoad:
+                    try await products.getOrLoad(key) { rows.query(key) }
+                case .childTask:
+                    try await Task { try await products.get(key) }.value
                 case .taskGroup:
                     try await withThrowingTaskGroup(of: String?.self) { group in
                         group.addTask { try await products.get(key) }
@@ -131,13 +187,19 @@ import PeerCacheTestTraits
             }
             for key in Self.keys {
                 // Half of the inputs are missing when the build reads them.
-                if key < 6 { try await products.expect(key, "old") } else { rows.set(key, nil) }
+                if key < 6 {
+                    try await products.expect(key, "old")
+                } else {
+                    rows.set(key, nil)
+                }
                 let built = try await lists[0].getOrLoad(key) { try await build(key) ?? "none" }
                 #expect(built == (key < 6 ? "old" : "none"))
                 await shops[1].products.invalidate(200)
                 #expect(try await lists[2].getIfPresent(key) == built)
                 await shops[1].products.invalidate(key)
-                for list in lists { #expect(try await list.getIfPresent(key) == nil) }
+                for list in lists {
+                    #expect(try await list.getIfPresent(key) == nil)
+                }
             }
         }
     }
@@ -163,20 +225,31 @@ import PeerCacheTestTraits
 
     @Test func derivedValueExpiresWithItsShortestInput() async throws {
         try await withShops(CacheOptions(ttl: .seconds(60))) { cluster, shops in
-            for key in Self.keys { try await shops[0].products.expect(key, "old") }
+            for key in Self.keys {
+                try await shops[0].products.expect(key, "old")
+            }
             cluster.clock.advance(by: .seconds(40))
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(old)]") }
-            for key in Self.keys { rows.set(key, "new") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(old)]")
+            }
+            for key in Self.keys {
+                rows.set(key, "new")
+            }
             cluster.clock.advance(by: .seconds(10))
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(old)]") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(old)]")
+            }
             cluster.clock.advance(by: .seconds(10))
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(new)]") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(new)]")
+            }
         }
     }
 
     @Test(arguments: [false, true]) func resultIsDiscardedIfItsInputChangesDuringTheBuild(isAbsent: Bool) async throws {
         try await withShops { cluster, shops in
-            let lists = try await lists(cluster, shops), products = shops.map(\.products)
+            let lists = try await lists(cluster, shops)
+            let products = shops.map(\.products)
             for key in Self.keys {
                 rows.set(key, isAbsent ? nil : "old")
                 let phase = Lock(0)
@@ -201,10 +274,16 @@ import PeerCacheTestTraits
 
     @Test func buildIgnoresAStaleNearCacheEntry() async throws {
         try await withShops { cluster, shops in
-            let lists = try await lists(cluster, shops), products = shops[0].products, key = products.untyped.key(1.keyBytes)
+            let lists = try await lists(cluster, shops)
+            let products = shops[0].products
+            let key = products.untyped.key(1.keyBytes)
             try await products.set(1, "new")
             let stale = FoundValue(
-                bytes: .init(string: "stale"), stamp: cluster.peers[0].cluster.makeStamp(above: .zero), ttlMilliseconds: nil, source: .peer)
+                bytes: .init(string: "stale"),
+                stamp: cluster.peers[0].cluster.makeStamp(above: .zero),
+                ttlMilliseconds: nil,
+                source: .peer
+            )
             _ = products.value(of: stale, key, token: products.untyped.nearToken(key.hash))
             try await products.expect(1, "stale")
             #expect(try await lists[0].getOrLoad(1) { try await products.get(1) } == "new")
@@ -213,8 +292,9 @@ import PeerCacheTestTraits
 
     @Test func absenceOfADerivedValueIsAnInput() async throws {
         try await withShops { cluster, shops in
-            let peer = cluster.peers[0], products = shops[0].products,
-                options = CacheOptions(absentFor: .seconds(600), dependsOn: [products])
+            let peer = cluster.peers[0]
+            let products = shops[0].products
+            let options = CacheOptions(absentFor: .seconds(600), dependsOn: [products])
             let names = peer.cache("names", key: Int.self, value: String.self, options: options) { try await products.get($0) }
             let titles = peer.cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) {
                 try await names.get($0) ?? "none"
@@ -265,7 +345,12 @@ import PeerCacheTestTraits
         }
     }
 
-    enum AbsenceLifetime: CaseIterable { case absentFor, loadedTTL, closureTTL, unstored }
+    enum AbsenceLifetime: CaseIterable {
+        case absentFor
+        case loadedTTL
+        case closureTTL
+        case unstored
+    }
 
     @Test(arguments: AbsenceLifetime.allCases, [false, true])
     func derivedValueExpiresWithAnAbsence(kind: AbsenceLifetime, readsMany: Bool) async throws {
@@ -280,12 +365,16 @@ import PeerCacheTestTraits
             }
             let names = inputs[0]
             let titles = cluster.peers[0].cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) { id in
-                if kind == .closureTTL { return try await names.getOrLoad(id) { _ in load(id) } ?? "none" }
+                if kind == .closureTTL {
+                    return try await names.getOrLoad(id) { _ in load(id) } ?? "none"
+                }
                 return try await (readsMany ? names.getMany([id])[id] : names.get(id)) ?? "none"
             }
             try await cluster.settle()
             // Half of the builds find a cached absence, and the others load it.
-            for key in Self.keys where key.isMultiple(of: 2) { try await names.expect(key, nil) }
+            for key in Self.keys where key.isMultiple(of: 2) {
+                try await names.expect(key, nil)
+            }
             cluster.clock.advance(by: .seconds(40))
             for key in Self.keys {
                 try await titles.expect(key, "none")
@@ -293,24 +382,38 @@ import PeerCacheTestTraits
                 rows.set(500 + key, "new")
             }
             cluster.clock.advance(by: .seconds(20))
-            for key in Self.keys { try await titles.expect(key, key.isMultiple(of: 2) || kind == .unstored ? "new" : "none") }
+            for key in Self.keys {
+                try await titles.expect(key, key.isMultiple(of: 2) || kind == .unstored ? "new" : "none")
+            }
             cluster.clock.advance(by: .seconds(40))
-            for key in Self.keys { try await titles.expect(key, "new") }
+            for key in Self.keys {
+                try await titles.expect(key, "new")
+            }
         }
     }
 
-    enum UnknownLifetime: CaseIterable { case derivedAbsence, failedRead, unstoredByLoader, unstoredByClosure }
+    enum UnknownLifetime: CaseIterable {
+        case derivedAbsence
+        case failedRead
+        case unstoredByLoader
+        case unstoredByClosure
+    }
 
     @Test(arguments: UnknownLifetime.allCases) func valueIsNotStoredIfAnInputHasAnUnknownLifetime(kind: UnknownLifetime) async throws {
         try await withShops(CacheOptions(ttl: .seconds(60))) { cluster, shops in
-            let peer = cluster.peers[0], products = shops[0].products
+            let peer = cluster.peers[0]
+            let products = shops[0].products
             let options = CacheOptions(ttl: .seconds(60), dependsOn: kind == .derivedAbsence ? [products] : [])
             let names = peer.cache("names", key: Int.self, value: String.self, codec: .utf8, options: options) { id, _ in
-                if kind == .failedRead { throw Outage() }
+                if kind == .failedRead {
+                    throw Outage()
+                }
                 return kind == .derivedAbsence ? Loaded(try await products.get(500 + id)) : Loaded("none", isStored: false)
             }
             let titles = peer.cache("titles", key: Int.self, value: String.self, options: .init(dependsOn: [names])) { id in
-                if kind == .unstoredByClosure { return try await names.getOrLoad(id) { _ in Loaded("none", isStored: false) } }
+                if kind == .unstoredByClosure {
+                    return try await names.getOrLoad(id) { _ in Loaded("none", isStored: false) }
+                }
                 return (try? await names.get(id)) ?? "none"
             }
             try await cluster.settle()
@@ -335,7 +438,9 @@ import PeerCacheTestTraits
             }
             for _ in 0..<12 {
                 var expired: [Int] = []
-                for key in 0..<30 where try await products.getIfPresent(key) == nil { expired.append(key) }
+                for key in 0..<30 where try await products.getIfPresent(key) == nil {
+                    expired.append(key)
+                }
                 cluster.clock.advance(by: .seconds(5))
                 #expect(try await lists.getMany(expired).isEmpty)
             }
@@ -370,18 +475,24 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [false, true], ["", " and more"]) func loaderThatReusesTheOldValueKeepsItsInputs(readsAgain: Bool, suffix: String)
+    @Test(arguments: [false, true], ["", " and more"]) func loaderThatReusesTheOldValueKeepsItsInputs(
+        readsAgain: Bool,
+        suffix: String
+    )
         async throws
     {
         try await withShops { cluster, shops in
-            let products = shops[0].products, options = CacheOptions(ttl: .seconds(10), staleFor: .seconds(600), dependsOn: [products])
+            let products = shops[0].products
+            let options = CacheOptions(ttl: .seconds(10), staleFor: .seconds(600), dependsOn: [products])
             let cache = cluster.peers[0].cache("reused", key: Int.self, value: String.self, options: options)
             try await cluster.settle()
             for key in Self.keys {
                 _ = try await cache.getOrLoad(key) { try await products.getMany([key, 100])[key] }
                 cluster.clock.advance(by: .seconds(11))
                 _ = try await cache.getOrLoad(key) { old in
-                    if readsAgain { _ = try await products.get(100) }
+                    if readsAgain {
+                        _ = try await products.get(100)
+                    }
                     return Loaded(old.map { $0 + suffix }, tags: key < 6 ? nil : ["own"])
                 }
                 #expect(try await cache.getIfPresent(key) == "old" + suffix)
@@ -410,13 +521,16 @@ import PeerCacheTestTraits
     func observerLearnsADependencyThatADeployAdds(builderRole: CachePeerConfiguration.Role, startsLater: Bool) async throws {
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }) { cluster in
             let members = builderRole == .peer ? cluster.peers.dropFirst() : cluster.peers[...]
-            for member in members { _ = member.cache("lists", key: Int.self, value: String.self) }
+            for member in members {
+                _ = member.cache("lists", key: Int.self, value: String.self)
+            }
             try await cluster.settle()
             try await withRunningPeer(.observer, in: cluster) { observer, _ in
                 try await withRunningPeer(.observer, in: cluster) { _, running in
                     // Open all connections now, because a new connection would announce the dependency.
                     try await running.removeAll()
-                    let builder = builderRole == .peer ? cluster.peers[0] : observer, products = Shop.products(builder, rows)
+                    let builder = builderRole == .peer ? cluster.peers[0] : observer
+                    let products = Shop.products(builder, rows)
                     let lists = builder.cache("lists", key: Int.self, value: String.self, options: .init(dependsOn: [products]))
                     try await ClusterClock.sleep(for: .seconds(1))
                     func check(_ writer: Strings) async throws {
@@ -425,7 +539,9 @@ import PeerCacheTestTraits
                         await writer.invalidate(1)
                         #expect(try await lists.getIfPresent(1) == nil)
                     }
-                    guard startsLater else { return try await check(running) }
+                    guard startsLater else {
+                        return try await check(running)
+                    }
                     try await withRunningPeer(.observer, in: cluster) { try await check($1) }
                 }
             }
@@ -434,12 +550,17 @@ import PeerCacheTestTraits
 
     /// Runs another peer that has registered only the products.
     private func withRunningPeer(
-        _ role: CachePeerConfiguration.Role, in cluster: TestCluster, _ body: (CachePeer, Strings) async throws -> Void
+        _ role: CachePeerConfiguration.Role,
+        in cluster: TestCluster,
+        _ body: (CachePeer, Strings) async throws -> Void
     ) async throws {
         let configuration = testConfiguration(seeds: cluster.peers.compactMap(\.address)) {
-            ($0.role, $0.minimumPeers, $0.security) = (role, 2, cluster.peers[0].configuration.security)
+            $0.role = role
+            $0.minimumPeers = 2
+            $0.security = cluster.peers[0].configuration.security
         }
-        let peer = try CachePeer(configuration: configuration), products = Shop.products(peer, rows)
+        let peer = try CachePeer(configuration: configuration)
+        let products = Shop.products(peer, rows)
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { try await peer.run() }
@@ -478,22 +599,31 @@ import PeerCacheTestTraits
 
     @Test func removalIsRetriedWhileAPeerIsUnresponsive() async throws {
         try await withShops { cluster, shops in
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(old)]") }
-            let paused = cluster.peers[2], startedAt = ClusterClock.monotonicNanoseconds
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(old)]")
+            }
+            let paused = cluster.peers[2]
+            let startedAt = ClusterClock.monotonicNanoseconds
             try await cluster.pause(paused)
-            for key in Self.keys { rows.set(key, "new") }
+            for key in Self.keys {
+                rows.set(key, "new")
+            }
             await shops[0].products.invalidate(Array(Self.keys))
             #expect(ClusterClock.monotonicNanoseconds - startedAt < 2_600_000_000, "the call has one deadline")
             #expect(cluster.peers[0].snapshot().invalidationsWaiting ?? 0 > 0)
             try await cluster.resume(paused)
             try await eventually("the removals are confirmed") { cluster.peers[0].snapshot().invalidationsWaiting == 0 }
-            for key in Self.keys { try await expect(shops.map(\.pages), key, "[(new)]") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, "[(new)]")
+            }
         }
     }
 
     @Test func derivedValuesSurviveARollingDeploy() async throws {
         try await withShops { cluster, shops in
-            for key in Self.keys { try await shops[0].pages.expect(key, "[(old)]") }
+            for key in Self.keys {
+                try await shops[0].pages.expect(key, "[(old)]")
+            }
             for old in cluster.peers {
                 try await cluster.join()
                 try await cluster.stop(old)
@@ -501,7 +631,9 @@ import PeerCacheTestTraits
             let shops = cluster.peers.map { Shop($0, rows) }
             rows.set(3, "new")
             await shops[0].products.invalidate(3)
-            for key in Self.keys { try await expect(shops.map(\.pages), key, key == 3 ? "[(new)]" : "[(old)]") }
+            for key in Self.keys {
+                try await expect(shops.map(\.pages), key, key == 3 ? "[(new)]" : "[(old)]")
+            }
             #expect(builds.queries == Self.keys.count + 1)
         }
     }
@@ -509,14 +641,22 @@ import PeerCacheTestTraits
     @Test func invalidationOnTheOtherSideOfAPartitionReachesDerivedValues() async throws {
         try await withShops { cluster, shops in
             try await cluster.divide([cluster.peers[2]])
-            for key in Self.keys { try await shops[0].products.expect(key, "old") }
-            for key in Self.keys { rows.set(key, "new") }
+            for key in Self.keys {
+                try await shops[0].products.expect(key, "old")
+            }
+            for key in Self.keys {
+                rows.set(key, "new")
+            }
             await shops[2].products.invalidate(Array(Self.keys))
             try await ClusterClock.sleep(for: .seconds(1))
             // These pages are newer than the removal of their tags, but are built from the old products.
-            for key in Self.keys { try await shops[0].pages.expect(key, "[(old)]") }
+            for key in Self.keys {
+                try await shops[0].pages.expect(key, "[(old)]")
+            }
             try await cluster.heal()
-            for key in Self.keys { try await eventually("page \(key) is new") { try await shops[0].pages.get(key) == "[(new)]" } }
+            for key in Self.keys {
+                try await eventually("page \(key) is new") { try await shops[0].pages.get(key) == "[(new)]" }
+            }
         }
     }
 
@@ -536,10 +676,11 @@ import PeerCacheTestTraits
 
     @Test func valueBuiltFromALocalLoadIsNotStored() async throws {
         try await withShops { cluster, shops in
-            let products = shops[0].products.untyped, paused = cluster.peers[2]
+            let products = shops[0].products.untyped
+            let paused = cluster.peers[2]
             let keys = (0..<400).filter { products.cluster.routing.owner(products.hash($0.keyBytes)) == paused.cluster.me }.prefix(2)
-            let lists = try await lists(cluster, shops),
-                own = (0..<400).filter { products.cluster.routing.isOwned(lists[0].untyped.hash($0.keyBytes)) }
+            let lists = try await lists(cluster, shops)
+            let own = (0..<400).filter { products.cluster.routing.isOwned(lists[0].untyped.hash($0.keyBytes)) }
             try await shops[1].products.expect(keys[0], "old")
             try await cluster.pause(paused)
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -574,7 +715,8 @@ import PeerCacheTestTraits
 
     @Test func onlyInputCachesSendTagRemovalsAndConcurrentWritersShareThem() async throws {
         try await withShops { cluster, shops in
-            let peer = cluster.peers[0], plain = peer.cache("plain", key: Int.self, value: String.self)
+            let peer = cluster.peers[0]
+            let plain = peer.cache("plain", key: Int.self, value: String.self)
             try await cluster.settle()
             let version = peer.engine.store.tagLog.version
             await plain.invalidate(Array(0..<64))
@@ -586,7 +728,9 @@ import PeerCacheTestTraits
     }
 
     @Test func invalidDependenciesAreRejected() async throws {
-        struct Name: NamedCache { let name: String }
+        struct Name: NamedCache {
+            let name: String
+        }
         let invalid = [
             CacheOptions(dependsOn: [Name(name: "c")]), CacheOptions(dependsOn: [Name(name: "")]),
             CacheOptions(dependsOn: (0...32).map { Name(name: "\($0)") }),
@@ -601,15 +745,27 @@ import PeerCacheTestTraits
 
     /// Writers and readers run on all peers, with slow builds, while every peer is replaced.
     @Test(arguments: Seeds.sweep(1...3)) func noDerivedValueIsStaleAfterAConfirmedInvalidation(seed: UInt64) async throws {
-        let random = Lock(SeededRandom(seed: seed)), source = Lock([Int](repeating: 0, count: 6)), confirmed = Lock(source.withLock { $0 })
-        @Sendable func pick(_ count: Int) -> Int { random.withLock { Int.random(in: 0..<count, using: &$0) } }
-        @Sendable func pause() async throws { try await ClusterClock.sleep(for: .microseconds(pick(8_000))) }
+        let random = Lock(SeededRandom(seed: seed))
+        let source = Lock([Int](repeating: 0, count: 6))
+        let confirmed = Lock(source.withLock { $0 })
+        @Sendable func pick(_ count: Int) -> Int {
+            random.withLock { Int.random(in: 0..<count, using: &$0) }
+        }
+        @Sendable func pause() async throws {
+            try await ClusterClock.sleep(for: .microseconds(pick(8_000)))
+        }
         @Sendable func levels(_ peer: CachePeer) -> [Cache<Int, Int>] {
             var levels: [Cache<Int, Int>] = []
             for level in 0..<4 {
-                let input = levels.last, options = CacheOptions(dependsOn: input.map { [$0] } ?? [])
+                let input = levels.last
+                let options = CacheOptions(dependsOn: input.map { [$0] } ?? [])
                 let cache = peer.cache("level \(level)", key: Int.self, value: Int.self, options: options) { key in
-                    let version = if let input { try await input.get(key) } else { source.withLock { Optional($0[key]) } }
+                    let version =
+                        if let input {
+                            try await input.get(key)
+                        } else {
+                            source.withLock { Optional($0[key]) }
+                        }
                     try await pause()
                     return version
                 }
@@ -618,7 +774,8 @@ import PeerCacheTestTraits
             return levels
         }
         try await withTestCluster(3, prepare: { _ = levels($0) }) { cluster in
-            let active = Lock(cluster.peers), counts = Lock((reads: 0, confirmed: 0))
+            let active = Lock(cluster.peers)
+            let counts = Lock((reads: 0, confirmed: 0))
             for old in cluster.peers {
                 let isRunning = Lock(true)
                 try await withThrowingTaskGroup(of: Void.self) { group in
@@ -626,15 +783,21 @@ import PeerCacheTestTraits
                     for worker in 0..<6 {
                         group.addTask { @Sendable in
                             while isRunning.withLock({ $0 }) {
-                                let peer = active.withLock { $0[pick($0.count)] }, caches = levels(peer), key = pick(6)
+                                let peer = active.withLock { $0[pick($0.count)] }
+                                let caches = levels(peer)
+                                let key = pick(6)
                                 if worker == 0 {
-                                    let version = source.withLock { ($0[key] += 1, $0[key]).1 }
+                                    let version = source.withLock { versions in
+                                        versions[key] += 1
+                                        return versions[key]
+                                    }
                                     await caches[0].invalidate(key)
                                     guard peer.snapshot().invalidationsWaiting == 0 else { continue }
                                     confirmed.withLock { $0[key] = version }
                                     counts.withLock { $0.confirmed += 1 }
                                 } else {
-                                    let minimum = confirmed.withLock { $0[key] }, version = try await caches[1 + pick(3)].get(key)
+                                    let minimum = confirmed.withLock { $0[key] }
+                                    let version = try await caches[1 + pick(3)].get(key)
                                     #expect(version ?? -1 >= minimum, "PEERCACHE_SEED=\(seed)")
                                     counts.withLock { $0.reads += 1 }
                                 }

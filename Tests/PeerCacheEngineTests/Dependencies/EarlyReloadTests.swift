@@ -11,7 +11,10 @@ import Testing
 /// Tests which inputs a build may reload before they expire, and what happens if such a reload is interrupted.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct EarlyReloadTests {
     /// How a page reads its prices.
-    enum Read: CaseIterable, Sendable { case loader, closure }
+    enum Read: CaseIterable, Sendable {
+        case loader
+        case closure
+    }
 
     private struct Outage: Error {}
 
@@ -24,7 +27,9 @@ import Testing
 
     private let rows = Rows()
 
-    init() { rows.set(0, "old") }
+    init() {
+        rows.set(0, "old")
+    }
 
     /// Every price is the content of one row. The contents "fails" and "slow" simulate problems of the database.
     private func loadPrice() async throws -> String? {
@@ -48,8 +53,10 @@ import Testing
             for key in Self.keys {
                 let price: String?
                 switch read {
-                case .loader: price = try await prices.get(key)
-                case .closure: price = try await prices.getOrLoad(key) { try await loadPrice() }
+                case .loader:
+                    price = try await prices.get(key)
+                case .closure:
+                    price = try await prices.getOrLoad(key) { try await loadPrice() }
                 }
                 distinct.insert(price ?? "-")
             }

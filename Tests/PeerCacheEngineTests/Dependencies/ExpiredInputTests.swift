@@ -12,7 +12,13 @@ import Testing
     private typealias Strings = Cache<Int, String>
     private struct Outage: Error {}
 
-    enum InputRead: CaseIterable { case get, getMany, getOrLoad, strict, indirect }
+    enum InputRead: CaseIterable {
+        case get
+        case getMany
+        case getOrLoad
+        case strict
+        case indirect
+    }
 
     private static let keys = 0..<6
     private static let buildTime = Duration.milliseconds(150)
@@ -60,9 +66,12 @@ import Testing
         return peer.cache("pages", key: Int.self, value: String.self, options: options) { [input] key in
             let part: String?
             switch read {
-            case .get, .strict, .indirect: part = try await input.get(key)
-            case .getMany: part = try await input.getMany([key])[key]
-            case .getOrLoad: part = try await input.getOrLoad(key) { try loadPrice() }
+            case .get, .strict, .indirect:
+                part = try await input.get(key)
+            case .getMany:
+                part = try await input.getMany([key])[key]
+            case .getOrLoad:
+                part = try await input.getOrLoad(key) { try loadPrice() }
             }
             try await ClusterClock.sleep(for: Self.buildTime)
             let heading = rows[Self.headingRow] ?? "-"
@@ -72,7 +81,9 @@ import Testing
 
     /// Caches the pages, starts the outage, and lets all values expire.
     private func withOutage(
-        _ read: InputRead, options: CacheOptions = options, _ body: (TestCluster, Strings) async throws -> Void
+        _ read: InputRead,
+        options: CacheOptions = options,
+        _ body: (TestCluster, Strings) async throws -> Void
     ) async throws {
         let prepare = { @Sendable (peer: CachePeer) in _ = makePages(peer, read, options: options) }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: prepare) { cluster in

@@ -18,7 +18,9 @@ import Testing
 
     private let rows = Rows()
 
-    init() { rows.set(0, "old") }
+    init() {
+        rows.set(0, "old")
+    }
 
     /// Every price is the content of one row. The contents "fails" and "hangs" simulate an outage.
     private func makePrices(_ peer: CachePeer, _ options: CacheOptions) -> Strings {
@@ -43,7 +45,13 @@ import Testing
     @Test(arguments: [false, true]) func backgroundRebuildWaitsForExpiredInputs(isStrict: Bool) async throws {
         let quorum = isStrict ? 2 : 1
         let options = CacheOptions(
-            ttl: .seconds(60), copies: 3, readFrom: quorum, ackedBy: quorum, staleFor: .seconds(3_600), softTimeout: .zero)
+            ttl: .seconds(60),
+            copies: 3,
+            readFrom: quorum,
+            ackedBy: quorum,
+            staleFor: .seconds(3_600),
+            softTimeout: .zero
+        )
         let make = { @Sendable (peer: CachePeer) in makeDerived("pages", peer, from: makePrices(peer, options), Self.servingStale) }
         try await withTestCluster(3, configure: { $0.minimumPeers = 2 }, prepare: { _ = make($0) }) { cluster in
             let pages = make(cluster.peers[0])

@@ -23,7 +23,9 @@ import Testing
         }
     }
 
-    private func warnings(_ text: String) -> Int { log.lines.count { $0.contains(text) } }
+    private func warnings(_ text: String) -> Int {
+        log.lines.count { $0.contains(text) }
+    }
 
     @Test func largeBatchSurvivesAnUnrelatedInvalidation() async throws {
         try await withProducts { peer, products in
@@ -132,7 +134,11 @@ import Testing
         }
     }
 
-    enum Build: CaseIterable { case loader, batchLoader, closure }
+    enum Build: CaseIterable {
+        case loader
+        case batchLoader
+        case closure
+    }
 
     @Test(arguments: Build.allCases, [false, true]) func readOfAnUnlistedCacheLogsOneWarning(build: Build, listsProducts: Bool) async throws
     {

@@ -17,7 +17,9 @@ import Testing
     private final class RegionAddresses: PeerDiscovery {
         let addresses = Lock<[String]>([])
 
-        func peers() async throws -> [String] { addresses.withLock { $0 } }
+        func peers() async throws -> [String] {
+            addresses.withLock { $0 }
+        }
     }
 
     /// Makes the loaders of all source caches fail.
@@ -39,7 +41,9 @@ import Testing
         let tables: [Rows] = RandomCacheGraph.sources.map { _ in Rows() }
         let outage = Outage()
 
-        static func inputKeys(of key: Int) -> [Int] { [key, (key + 1) % OptionPairTests.keys.count] }
+        static func inputKeys(of key: Int) -> [Int] {
+            [key, (key + 1) % OptionPairTests.keys.count]
+        }
 
         static func combine(_ parts: [String?]) -> String {
             let text = parts.map { $0 ?? "-" }.joined(separator: " ")
@@ -203,7 +207,8 @@ import Testing
                 let caches = readers[Int.random(in: readers.indices, using: &random)]
                 let key = Int.random(in: OptionPairTests.keys, using: &random)
                 switch Int.random(in: 0..<6, using: &random) {
-                case 0: try await advance(by: .seconds(Int.random(in: 10...70, using: &random)))
+                case 0:
+                    try await advance(by: .seconds(Int.random(in: 10...70, using: &random)))
                 case 1:
                     let source = Int.random(in: RandomCacheGraph.sources, using: &random)
                     model.tables[source].set(key, step.isMultiple(of: 3) ? nil : "\(step)")

@@ -4,8 +4,24 @@ import PeerCacheTesting
 /// A random acyclic graph of caches with random options. The first caches load rows, and the others combine values of earlier caches.
 struct RandomCacheGraph: Sendable {
     enum Feature: CaseIterable, Sendable {
-        case refreshAt, staleFor, softTimeout, absentFor, ttlJitter, noNearCache, threeCopies, memoryMax, throwsIfUnreachable, audit
-        case batch, getOrLoad, getMany, strict, tier, otherRegion, sourceVersions, replaces
+        case refreshAt
+        case staleFor
+        case softTimeout
+        case absentFor
+        case ttlJitter
+        case noNearCache
+        case threeCopies
+        case memoryMax
+        case throwsIfUnreachable
+        case audit
+        case batch
+        case getOrLoad
+        case getMany
+        case strict
+        case tier
+        case otherRegion
+        case sourceVersions
+        case replaces
 
         /// A strict cache cannot have inputs, and only rows are changed in the other region.
         var appliesToDerivedCaches: Bool { self != .strict && self != .otherRegion }
@@ -27,25 +43,37 @@ struct RandomCacheGraph: Sendable {
             var options = CacheOptions(ttl: RandomCacheGraph.ttl, tier: false, acrossRegions: .nothing)
             for feature in features {
                 switch feature {
-                case .refreshAt: options.refreshAt = 0.5
-                case .staleFor: options.staleFor = .seconds(86_400)
+                case .refreshAt:
+                    options.refreshAt = 0.5
+                case .staleFor:
+                    options.staleFor = .seconds(86_400)
                 case .softTimeout:
                     options.staleFor = .seconds(86_400)
                     options.softTimeout = .zero
-                case .absentFor: options.absentFor = .seconds(30)
-                case .ttlJitter: options.ttlJitter = 0.3
-                case .noNearCache: options.nearFor = .zero
-                case .threeCopies: options.copies = 3
-                case .memoryMax: options.memoryMax = .megabytes(2)
-                case .throwsIfUnreachable: options.throwsIfUnreachable = true
-                case .audit: options.audit = .every(.seconds(1), keys: 2)
+                case .absentFor:
+                    options.absentFor = .seconds(30)
+                case .ttlJitter:
+                    options.ttlJitter = 0.3
+                case .noNearCache:
+                    options.nearFor = .zero
+                case .threeCopies:
+                    options.copies = 3
+                case .memoryMax:
+                    options.memoryMax = .megabytes(2)
+                case .throwsIfUnreachable:
+                    options.throwsIfUnreachable = true
+                case .audit:
+                    options.audit = .every(.seconds(1), keys: 2)
                 case .strict:
                     options.copies = 3
                     options.readFrom = 2
                     options.ackedBy = 2
-                case .tier: options.tier = true
-                case .otherRegion: options.acrossRegions = .removals
-                case .batch, .getOrLoad, .getMany, .sourceVersions, .replaces: break
+                case .tier:
+                    options.tier = true
+                case .otherRegion:
+                    options.acrossRegions = .removals
+                case .batch, .getOrLoad, .getMany, .sourceVersions, .replaces:
+                    break
                 }
             }
             return options

@@ -13,7 +13,9 @@ import Testing
     private struct Folder: RawRepresentable, CacheKey, Sequence {
         var rawValue: Int
 
-        func makeIterator() -> IndexingIterator<[Folder]> { [Folder(rawValue: rawValue + 1)].makeIterator() }
+        func makeIterator() -> IndexingIterator<[Folder]> {
+            [Folder(rawValue: rawValue + 1)].makeIterator()
+        }
     }
 
     private static let keys = 0..<12

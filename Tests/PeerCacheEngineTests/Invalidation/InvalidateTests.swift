@@ -18,6 +18,7 @@ import PeerCacheTestTraits
 
     private final class Row: Sendable {
         private let state = Mutex("old")
+
         var value: String {
             get { state.withLock(\.self) }
             set { state.withLock { $0 = newValue } }
@@ -29,7 +30,9 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let caches = caches(cluster, database)
             try await cluster.settle()
-            for cache in caches { #expect(try await cache.getMany(Self.keys).count == Self.keys.count) }
+            for cache in caches {
+                #expect(try await cache.getMany(Self.keys).count == Self.keys.count)
+            }
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(Self.keys)
@@ -43,7 +46,9 @@ import PeerCacheTestTraits
             try await cluster.resume(cluster.peers[2])
             try await eventually("all owners have acknowledged") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
-                for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
+                for key in Self.keys {
+                    try await eventually("key \(key)") { try await cache.get(key) == "new" }
+                }
             }
         }
     }
@@ -53,7 +58,9 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let caches = caches(cluster, database)
             try await cluster.settle()
-            for key in Self.keys { try await caches[0].set(key, "old", tags: ["all"]) }
+            for key in Self.keys {
+                try await caches[0].set(key, "old", tags: ["all"])
+            }
             try await cluster.pause(cluster.peers[2])
             database.value = "new"
             await caches[0].invalidate(tagged: "all")
@@ -61,7 +68,9 @@ import PeerCacheTestTraits
             try await cluster.resume(cluster.peers[2])
             try await eventually("all members have acknowledged") { cluster.peers[0].engine.pendingRemovals.isIdle }
             for cache in caches {
-                for key in Self.keys { try await eventually("key \(key)") { try await cache.get(key) == "new" } }
+                for key in Self.keys {
+                    try await eventually("key \(key)") { try await cache.get(key) == "new" }
+                }
             }
         }
     }
@@ -69,11 +78,18 @@ import PeerCacheTestTraits
     /// If there are too many pending keys to track individually, the whole cache is cleared.
     @Test func tooManyPendingKeysClearTheCache() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), untyped = cache.untyped
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+            let untyped = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
-                cluster: untyped.cluster, caches: untyped.replicator.caches, lease: untyped.replicator.lease, bytesMax: 10_000)
-            for key in 0..<1_000 { invalidations.enqueue(.key(OwnedKey(untyped.key(key.keyBytes), of: untyped))) }
+                cluster: untyped.cluster,
+                caches: untyped.replicator.caches,
+                lease: untyped.replicator.lease,
+                bytesMax: 10_000
+            )
+            for key in 0..<1_000 {
+                invalidations.enqueue(.key(OwnedKey(untyped.key(key.keyBytes), of: untyped)))
+            }
             #expect(invalidations.pendingCount < 100 && invalidations.covers(untyped.key(1.keyBytes), of: untyped))
             #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
@@ -86,7 +102,11 @@ import PeerCacheTestTraits
             let untyped = cache.untyped
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
-                cluster: untyped.cluster, caches: untyped.replicator.caches, lease: untyped.replicator.lease, bytesMax: 10_000)
+                cluster: untyped.cluster,
+                caches: untyped.replicator.caches,
+                lease: untyped.replicator.lease,
+                bytesMax: 10_000
+            )
             invalidations.enqueue(.key(OwnedKey(untyped.key(1.keyBytes), of: untyped)))
             let rewritten = untyped.key(2.keyBytes)
             for _ in 0..<1_000 {
@@ -108,7 +128,9 @@ import PeerCacheTestTraits
                 $0.cache("c", key: Int.self, value: [UInt8].self, codec: codec, options: .init(copies: 3, ackedBy: 2))
             }
             try await cluster.settle()
-            for key in 0..<20 { try await caches[0].set(key, [1]) }
+            for key in 0..<20 {
+                try await caches[0].set(key, [1])
+            }
             await caches[0].invalidate(Array(0..<20))
             #expect(cluster.peers[0].engine.pendingRemovals.isIdle)
             for cache in caches {
@@ -122,10 +144,15 @@ import PeerCacheTestTraits
     /// the running operation ends.
     @Test func laterInvalidationStaysPending() async throws {
         try await withTestCluster(1) { cluster in
-            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self), untyped = cache.untyped,
-                key = untyped.key(1.keyBytes)
+            let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
+            let untyped = cache.untyped
+            let key = untyped.key(1.keyBytes)
             let invalidations = PendingRemovals(
-                cluster: untyped.cluster, caches: untyped.replicator.caches, lease: untyped.replicator.lease, bytesMax: 10_000)
+                cluster: untyped.cluster,
+                caches: untyped.replicator.caches,
+                lease: untyped.replicator.lease,
+                bytesMax: 10_000
+            )
             invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
             let mark = invalidations.sequenceNumber
             invalidations.enqueue(.key(OwnedKey(key, of: untyped)))

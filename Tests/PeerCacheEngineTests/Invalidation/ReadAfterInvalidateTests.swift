@@ -9,7 +9,10 @@ import PeerCacheTestTraits
 
 /// Tests that a process cannot read the old value after its own call to `invalidate` has returned.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct ReadAfterInvalidateTests {
-    enum Target: CaseIterable { case keys, tag }
+    enum Target: CaseIterable {
+        case keys
+        case tag
+    }
 
     private static let keys = Array(0..<24)
 
@@ -22,7 +25,11 @@ import PeerCacheTestTraits
     }
 
     private func invalidate(_ target: Target, in cache: Cache<Int, String>) async {
-        if target == .keys { await cache.invalidate(Self.keys) } else { await cache.invalidate(tagged: "all") }
+        if target == .keys {
+            await cache.invalidate(Self.keys)
+        } else {
+            await cache.invalidate(tagged: "all")
+        }
     }
 
     @Test(arguments: Target.allCases) func cancelledInvalidationHidesTheOldValueFromEveryRead(target: Target) async throws {
@@ -41,7 +48,9 @@ import PeerCacheTestTraits
             ]
             for (name, read) in reads {
                 try await eventually("nothing is pending") { cluster.peers[0].engine.pendingRemovals.isIdle }
-                for key in Self.keys { try await cache.set(key, "stale", tags: ["all"]) }
+                for key in Self.keys {
+                    try await cache.set(key, "stale", tags: ["all"])
+                }
                 await Task {
                     withUnsafeCurrentTask { $0?.cancel() }
                     await invalidate(target, in: cache)
@@ -53,7 +62,9 @@ import PeerCacheTestTraits
 
     private func readEach(_ read: (Int) async throws -> String?) async throws -> [String?] {
         var values: [String?] = []
-        for key in Self.keys { values.append(try await read(key)) }
+        for key in Self.keys {
+            values.append(try await read(key))
+        }
         return values
     }
 
@@ -82,7 +93,9 @@ import PeerCacheTestTraits
         try await withTestCluster(2) { cluster in
             let cache = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }[0]
             try await cluster.settle()
-            for key in Self.keys { try await cache.set(key, "v", tags: ["user:\(key)"]) }
+            for key in Self.keys {
+                try await cache.set(key, "v", tags: ["user:\(key)"])
+            }
             await Task {
                 withUnsafeCurrentTask { $0?.cancel() }
                 await cache.invalidate(taggedAnyOf: (0..<12).map { "user:\($0)" })
@@ -101,7 +114,8 @@ import PeerCacheTestTraits
             _ = try await expectError(.indeterminate) { try await caches[0].removeAll(taggedAnyOf: ["a", "b"]) }
             #expect(cluster.peers[1].engine.store.tagLog.latestClock(in: caches[1].untyped.index) > 0)
             // No request is sent after the deadline.
-            let untyped = caches[0].untyped, before = cluster.peers[1].engine.store.tagLog.version
+            let untyped = caches[0].untyped
+            let before = cluster.peers[1].engine.store.tagLog.version
             _ = try await expectError(.indeterminate) {
                 try await PeerCacheError.converting { try await untyped.removeAll(tagged: [untyped.tagNames.hash("c")], until: 0) }
             }

@@ -14,12 +14,16 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(3))) struct TagIsolationTests {
     private static let keys = Array(0..<30)
 
-    private func names(_ prefix: String, _ count: Int) -> [String] { (0..<count).map { "\(prefix):\($0)" } }
+    private func names(_ prefix: String, _ count: Int) -> [String] {
+        (0..<count).map { "\(prefix):\($0)" }
+    }
 
     @Test func valuesWithManyTagsSurviveHandoffAndAreRemovedByAnyTag() async throws {
         try await withTestCluster(2, prepare: { _ = $0.cache("c", key: Int.self, value: String.self) }) { cluster in
             let first = cluster.peers[0].cache("c", key: Int.self, value: String.self)
-            for key in Self.keys { try await first.set(key, "v", tags: names("\(key)", 128)) }
+            for key in Self.keys {
+                try await first.set(key, "v", tags: names("\(key)", 128))
+            }
             let joined = try await cluster.join().cache("c", key: Int.self, value: String.self)
             try await cluster.stop(cluster.peers[0])
             #expect(try await joined.getMany(Self.keys).count == Self.keys.count)
@@ -60,7 +64,9 @@ import PeerCacheTestTraits
             try await pages[1].removeAll(taggedAnyOf: ["page 0:19"] + names("product", 100_000))
             #expect(Set(try await pages[0].getMany(0..<200).keys) == Set(1..<200))
             #expect(try await sessions[0].getMany(0..<200).count == 200)
-            for peer in cluster.peers { #expect(peer.engine.store.tagLog.charge <= peer.engine.store.memory.limit / 32 + 8192) }
+            for peer in cluster.peers {
+                #expect(peer.engine.store.tagLog.charge <= peer.engine.store.memory.limit / 32 + 8192)
+            }
         }
     }
 
@@ -75,12 +81,20 @@ import PeerCacheTestTraits
             // The first peer fills its near cache from new loads. The second peer reads the values that those loads have stored.
             for cache in caches.prefix(2) {
                 try await eventually("all keys are in the near cache") {
-                    if readsMany { _ = try await cache.getMany(Self.keys) } else { for key in Self.keys { _ = try await cache.get(key) } }
+                    if readsMany {
+                        _ = try await cache.getMany(Self.keys)
+                    } else {
+                        for key in Self.keys {
+                            _ = try await cache.get(key)
+                        }
+                    }
                     return Self.keys.allSatisfy { cache.nearValue($0) != nil }
                 }
             }
             try await caches[2].removeAll(tagged: "red")
-            for cache in caches.prefix(2) { #expect(Self.keys.filter { cache.nearValue($0) == nil } == Self.keys.filter { $0 % 3 == 0 }) }
+            for cache in caches.prefix(2) {
+                #expect(Self.keys.filter { cache.nearValue($0) == nil } == Self.keys.filter { $0 % 3 == 0 })
+            }
         }
     }
 
@@ -101,24 +115,38 @@ import PeerCacheTestTraits
                     await caches[0].invalidate(tagged: "product:\(reader)")
                 }
                 source.open()
-                for try await value in group { #expect(value == "old") }
+                for try await value in group {
+                    #expect(value == "old")
+                }
             }
             #expect(source.loads == 1)
         }
     }
 
     /// A tag removal is not sent to members that are believed to be dead, so a partitioned member misses the removal.
-    @Test func returningPeerLearnsTheRemovalsThatItMissed() async throws { try await returningPeer(laterRemovals: 0) }
+    @Test func returningPeerLearnsTheRemovalsThatItMissed() async throws {
+        try await returningPeer(laterRemovals: 0)
+    }
 
     /// While one peer is partitioned, a tag is removed. Many removals in another cache then push that removal out of the tag removal log.
-    @Test func returningPeerDropsTaggedValuesIfTheRecordsAreGone() async throws { try await returningPeer(laterRemovals: 20_000) }
+    @Test func returningPeerDropsTaggedValuesIfTheRecordsAreGone() async throws {
+        try await returningPeer(laterRemovals: 20_000)
+    }
 
     private func returningPeer(laterRemovals: Int) async throws {
-        try await withTestCluster(3, configure: { ($0.memory, $0.requestTimeout) = (.megabytes(16), .seconds(20)) }) { cluster in
+        try await withTestCluster(
+            3,
+            configure: {
+                $0.memory = .megabytes(16)
+                $0.requestTimeout = .seconds(20)
+            }
+        ) { cluster in
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 3)) }
             let others = cluster.peers.map { $0.cache("other", key: Int.self, value: String.self) }
             try await cluster.settle()
-            for key in Self.keys { try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : []) }
+            for key in Self.keys {
+                try await caches[0].set(key, "v", tags: key < 20 ? ["red"] : [])
+            }
             try await cluster.divide([cluster.peers[2]])
             // The other peers record absent members only periodically. Wait until they have recorded the partitioned member.
             try await ClusterClock.sleep(for: .milliseconds(500))
@@ -126,9 +154,15 @@ import PeerCacheTestTraits
             try await others[0].removeAll(taggedAnyOf: names("other", laterRemovals))
             try await cluster.heal()
             let returned = caches[2].untyped
-            for key in 0..<20 { #expect(returned.storedValue(returned.key(key.keyBytes)) == nil, "key \(key)") }
-            if laterRemovals == 0 { #expect(returned.store.tagLog.latestClock(in: returned.index) > 0) }
-            for cache in caches { #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30)) }
+            for key in 0..<20 {
+                #expect(returned.storedValue(returned.key(key.keyBytes)) == nil, "key \(key)")
+            }
+            if laterRemovals == 0 {
+                #expect(returned.store.tagLog.latestClock(in: returned.index) > 0)
+            }
+            for cache in caches {
+                #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30))
+            }
         }
     }
 }
@@ -139,18 +173,27 @@ final class GatedSource: Sendable {
 
     var loads: Int { state.withLock { $0.loads } }
 
-    func change(to value: String) { state.withLock { $0.value = value } }
-    func open() { state.withLock { $0.isOpen = true } }
+    func change(to value: String) {
+        state.withLock { $0.value = value }
+    }
+
+    func open() {
+        state.withLock { $0.isOpen = true }
+    }
 
     func load() async throws -> String {
         let value = state.withLock { state in
             state.loads += 1
             return state.value
         }
-        while !state.withLock({ $0.isOpen }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
+        while !state.withLock({ $0.isOpen }) {
+            try await ClusterClock.sleep(for: .milliseconds(2))
+        }
         return value
     }
 }
 
 /// Returns the number of reads that waited for a running load instead of starting their own.
-func sharedWaits(_ caches: [Cache<Int, String>]) -> Int { caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) } }
+func sharedWaits(_ caches: [Cache<Int, String>]) -> Int {
+    caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+}

@@ -23,16 +23,34 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func removeAllTaggedRemovesValuesOnAllPeers(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind) { _, caches in
             let tags = [["red"], ["red", "large"], ["large"], []]
-            for key in 0..<80 { try await caches[key % caches.count].set(key, "v\(key)", tags: tags[key % 4]) }
+            for key in 0..<80 {
+                try await caches[key % caches.count].set(key, "v\(key)", tags: tags[key % 4])
+            }
             // Populate the near caches.
-            for cache in caches { for key in 0..<80 { try await cache.expect(key, "v\(key)") } }
+            for cache in caches {
+                for key in 0..<80 {
+                    try await cache.expect(key, "v\(key)")
+                }
+            }
             try await caches[1].removeAll(tagged: "red")
-            for cache in caches { for key in 0..<80 { try await cache.expect(key, key % 4 < 2 ? nil : "v\(key)") } }
+            for cache in caches {
+                for key in 0..<80 {
+                    try await cache.expect(key, key % 4 < 2 ? nil : "v\(key)")
+                }
+            }
             // Values written after the removal are kept, even if they have the tag.
-            for key in 0..<80 { try await caches[0].set(key, "new", tags: tags[key % 4]) }
-            for cache in caches { for key in 0..<80 { try await cache.expect(key, "new") } }
+            for key in 0..<80 {
+                try await caches[0].set(key, "new", tags: tags[key % 4])
+            }
+            for cache in caches {
+                for key in 0..<80 {
+                    try await cache.expect(key, "new")
+                }
+            }
             try await caches[0].removeAll(tagged: "small")
-            for key in 0..<80 { try await caches[1].expect(key, "new") }
+            for key in 0..<80 {
+                try await caches[1].expect(key, "new")
+            }
         }
     }
 
@@ -40,10 +58,20 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func largeValuesHaveTags(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind) { _, caches in
             let long = String(repeating: "long", count: 100_000)
-            for key in 0..<6 { try await caches[key % caches.count].set(key, long, tags: ["t"]) }
-            for cache in caches { for key in 0..<6 { try await cache.expect(key, long) } }
+            for key in 0..<6 {
+                try await caches[key % caches.count].set(key, long, tags: ["t"])
+            }
+            for cache in caches {
+                for key in 0..<6 {
+                    try await cache.expect(key, long)
+                }
+            }
             try await caches[0].removeAll(tagged: "t")
-            for cache in caches { for key in 0..<6 { try await cache.expect(key, nil) } }
+            for cache in caches {
+                for key in 0..<6 {
+                    try await cache.expect(key, nil)
+                }
+            }
         }
     }
 
@@ -54,12 +82,17 @@ import PeerCacheTestTraits
                 peer.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(1_000), nearFor: .zero))
             }
             let caches = peers.map(cache)
-            for key in 0..<60 { try await caches[key % 2].set(key, "v", tags: key % 2 == 0 ? ["a", "b"] : ["c"]) }
+            for key in 0..<60 {
+                try await caches[key % 2].set(key, "v", tags: key % 2 == 0 ? ["a", "b"] : ["c"])
+            }
             for key in 0..<60 {
                 switch key % 6 {
-                case 0, 1: try await caches[key / 6 % 2].update(key) { $0 = "changed" }
-                case 2, 3: try await caches[key / 6 % 2].update(key, ttl: .seconds(5_000)) { $0 = "changed" }
-                default: try await caches[key / 6 % 2].touch(key, ttl: .seconds(3_000))
+                case 0, 1:
+                    try await caches[key / 6 % 2].update(key) { $0 = "changed" }
+                case 2, 3:
+                    try await caches[key / 6 % 2].update(key, ttl: .seconds(5_000)) { $0 = "changed" }
+                default:
+                    try await caches[key / 6 % 2].touch(key, ttl: .seconds(3_000))
                 }
             }
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
@@ -68,11 +101,15 @@ import PeerCacheTestTraits
                 try await eventually("three members are ready", seconds: 50) {
                     (peers + [third]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
                 }
-                for key in 0..<60 { #expect(try await thirdCache.get(key) != nil, "key \(key)") }
+                for key in 0..<60 {
+                    #expect(try await thirdCache.get(key) != nil, "key \(key)")
+                }
             }
             try await eventually("two members", seconds: 50) { peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 } }
             try await caches[0].removeAll(tagged: "b")
-            for key in 0..<60 { #expect((try await caches[1].get(key) == nil) == (key % 2 == 0), "key \(key)") }
+            for key in 0..<60 {
+                #expect((try await caches[1].get(key) == nil) == (key % 2 == 0), "key \(key)")
+            }
         }
     }
 
@@ -80,13 +117,17 @@ import PeerCacheTestTraits
     @Test func joiningPeerLearnsEarlierTagRemovals() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
-            for key in 0..<100 { try await caches[0].set(key, "v", tags: ["t"]) }
+            for key in 0..<100 {
+                try await caches[0].set(key, "v", tags: ["t"])
+            }
             try await caches[1].removeAll(tagged: "t")
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let cache = third.cache("c", key: Int.self, value: String.self)
             try await withGracefulShutdown(third) {
                 try await eventually("three members", seconds: 50) { third.readiness.isReady && third.snapshot().memberCount == 3 }
-                for key in 0..<100 { try await cache.expect(key, nil) }
+                for key in 0..<100 {
+                    try await cache.expect(key, nil)
+                }
             }
         }
     }
@@ -98,7 +139,10 @@ import PeerCacheTestTraits
         private let state = Lock<(value: String?, loads: Int)>((nil, 0))
 
         var loads: Int { state.withLock { $0.loads } }
-        func setResult(_ value: String?) { state.withLock { $0.value = value } }
+
+        func setResult(_ value: String?) {
+            state.withLock { $0.value = value }
+        }
 
         func load() async throws -> Loaded<String> {
             let number = state.withLock { state in
@@ -106,7 +150,9 @@ import PeerCacheTestTraits
                 return state.loads
             }
             while true {
-                if let value = state.withLock({ $0.value }) { return Loaded("\(value) from load \(number)", tags: ["t", value]) }
+                if let value = state.withLock({ $0.value }) {
+                    return Loaded("\(value) from load \(number)", tags: ["t", value])
+                }
                 try await ClusterClock.sleep(for: .milliseconds(2))
             }
         }
@@ -133,7 +179,9 @@ import PeerCacheTestTraits
                 try await eventually("the second read joins the load") { sharedWaits(caches) == waits + 1 }
                 source.setResult("v\(key)")
                 #expect(try await [early, late] == ["v\(key) from load \(before + 1)", "v\(key) from load \(before + 2)"])
-                for cache in caches { try await cache.expect(key, "v\(key) from load \(before + 2)") }
+                for cache in caches {
+                    try await cache.expect(key, "v\(key) from load \(before + 2)")
+                }
                 #expect(source.loads == before + 2, "the later load is stored")
             }
             for key in 0..<6 {
@@ -143,7 +191,9 @@ import PeerCacheTestTraits
             try await caches[0].removeAll(tagged: "v3")
             let before = source.loads
             source.setResult("other")
-            for key in 0..<6 { #expect(try await caches[0].get(key)?.hasPrefix(key == 3 ? "other" : "v\(key)") == true) }
+            for key in 0..<6 {
+                #expect(try await caches[0].get(key)?.hasPrefix(key == 3 ? "other" : "v\(key)") == true)
+            }
             #expect(source.loads == before + 1)
         }
     }
@@ -155,7 +205,11 @@ import PeerCacheTestTraits
                 try await caches[1 - key % 2].expect(key, "v")
             }
             try await caches[0].removeAll(tagged: "t")
-            for cache in caches { for key in 0..<20 { try await cache.expect(key, nil) } }
+            for cache in caches {
+                for key in 0..<20 {
+                    try await cache.expect(key, nil)
+                }
+            }
         }
     }
 

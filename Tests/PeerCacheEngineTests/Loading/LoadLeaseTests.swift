@@ -15,7 +15,10 @@ import PeerCacheTestTraits
 
         /// The key of each call.
         var calls: [Int] { state.withLock { $0.calls } }
-        func complete(_ value: String, to call: Int) { state.withLock { $0.values[call] = value } }
+
+        func complete(_ value: String, to call: Int) {
+            state.withLock { $0.values[call] = value }
+        }
 
         func load(_ key: Int) async throws -> String? {
             let call = state.withLock { state in
@@ -23,25 +26,32 @@ import PeerCacheTestTraits
                 return state.calls.count - 1
             }
             while true {
-                if let value = state.withLock({ $0.values[call] }) { return value }
+                if let value = state.withLock({ $0.values[call] }) {
+                    return value
+                }
                 try await ClusterClock.sleep(for: .milliseconds(2))
             }
         }
     }
+
     private let options = CacheOptions(nearFor: .zero, loadTimeout: .seconds(300))
 
     /// The placement changes during a load. The loaded value may then be stale, because another peer could have taken over the key, written
     /// a new value and left again.
     @Test func loadThatOutlivesItsPlacementIsReturnedButNotStored() async throws {
         let keys = 0..<40
-        let mayReturn = Lock(false), isOld = Lock(true), loads = Lock((old: 0, new: 0))
+        let mayReturn = Lock(false)
+        let isOld = Lock(true)
+        let loads = Lock((old: 0, new: 0))
         let loader: @Sendable (Int) async throws -> String? = { id in
             guard isOld.withLock({ $0 }) else {
                 loads.withLock { $0.new += 1 }
                 return "new \(id)"
             }
             loads.withLock { $0.old += 1 }
-            while !mayReturn.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
+            while !mayReturn.withLock({ $0 }) {
+                try await ClusterClock.sleep(for: .milliseconds(2))
+            }
             return "old \(id)"
         }
         try await withCluster(of: 1) { peers in
@@ -55,7 +65,9 @@ import PeerCacheTestTraits
                     (peers + [peer]).allSatisfy { $0.snapshot().memberCount == 2 && $0.readiness.isReady }
                 }
                 // Both owners start new loads. A read that joined an old load would block here.
-                for id in keys.prefix(20) { try await (id % 2 == 0 ? first : second).expect(id, "new \(id)") }
+                for id in keys.prefix(20) {
+                    try await (id % 2 == 0 ? first : second).expect(id, "new \(id)")
+                }
                 #expect(loads.withLock { $0.new } == 20)
                 mayReturn.withLock { $0 = true }
                 for (id, waiter) in zip(keys, waiters) {
@@ -63,8 +75,14 @@ import PeerCacheTestTraits
                     #expect(value == "old \(id)")
                 }
                 // Check both peers, because either one may be a replica of the key. Neither peer may have stored the result of an old load.
-                for id in keys { for cache in [first, second] { #expect(cache.peek(id)?.hasPrefix("old") != true) } }
-                for id in keys.suffix(20) { try await second.expect(id, "new \(id)") }
+                for id in keys {
+                    for cache in [first, second] {
+                        #expect(cache.peek(id)?.hasPrefix("old") != true)
+                    }
+                }
+                for id in keys.suffix(20) {
+                    try await second.expect(id, "new \(id)")
+                }
             }
         }
         #expect(loads.withLock { $0.old } == keys.count && loads.withLock { $0.new } == keys.count)
@@ -102,15 +120,23 @@ import PeerCacheTestTraits
             try await withThrowingTaskGroup(of: Bool.self) { group in
                 let callers = 5000
                 for caller in 0..<callers {
-                    for cache in caches { group.addTask { try await cache.get(-1) == -1 } }
-                    if caller < callers / 2 { group.addTask { try await caches[0].get(caller) == caller } }
+                    for cache in caches {
+                        group.addTask { try await cache.get(-1) == -1 }
+                    }
+                    if caller < callers / 2 {
+                        group.addTask { try await caches[0].get(caller) == caller }
+                    }
                 }
                 try await eventually("all reads are waiting") {
                     loads.withLock { $0.count } == callers / 2 + 1
                         && peers.reduce(0) { $0 + ($1.snapshot().caches["c"]?.coalescedWaits ?? 0) } == UInt64(callers * 2 - 1)
                 }
-                for load in loads.withLock({ $0 }) { load.resume() }
-                for try await isRight in group { #expect(isRight) }
+                for load in loads.withLock({ $0 }) {
+                    load.resume()
+                }
+                for try await isRight in group {
+                    #expect(isRight)
+                }
             }
             #expect(loads.withLock { $0.count } == 2501)
         }
@@ -135,7 +161,9 @@ import PeerCacheTestTraits
                 try await caches[1].remove(id)
                 try await caches[1].expect(id, "load \(before + 2) of \(id)")
                 // The value was stored, so no peer loads it again.
-                for cache in caches { try await cache.expect(id, "load \(before + 2) of \(id)") }
+                for cache in caches {
+                    try await cache.expect(id, "load \(before + 2) of \(id)")
+                }
                 let again = try await caches[0].explain(id)
                 #expect(stored.isHeld && again.isHeld && again.stamp != stored.stamp)
             }
@@ -155,7 +183,8 @@ import PeerCacheTestTraits
             try await caches[1].remove(1)
             let after = Task { try await caches[0].get(1) }
             try await eventually("the second load runs") { loader.calls.count == 2 }
-            let values = ["before", "after"], waiters = [before, after]
+            let values = ["before", "after"]
+            let waiters = [before, after]
             for index in order {
                 loader.complete(values[index], to: index)
                 let value = try await waiters[index].value
@@ -171,7 +200,9 @@ import PeerCacheTestTraits
                     #expect(value == "after")
                 }
             }
-            for cache in caches { try await cache.expect(1, "after") }
+            for cache in caches {
+                try await cache.expect(1, "after")
+            }
             #expect(loader.calls.count == 2)
         }
     }

@@ -25,7 +25,9 @@ import PeerCacheTestTraits
     }
 
     private func caches(
-        _ peers: [CachePeer], _ options: CacheOptions = .init(nearFor: .zero), load: @escaping @Sendable (Int) async throws -> Void
+        _ peers: [CachePeer],
+        _ options: CacheOptions = .init(nearFor: .zero),
+        load: @escaping @Sendable (Int) async throws -> Void
     ) -> (caches: [Cache<Int, Int>], gauges: [Gauge]) {
         let gauges = peers.map { _ in Gauge() }
         let caches = zip(peers, gauges).map { peer, gauge in

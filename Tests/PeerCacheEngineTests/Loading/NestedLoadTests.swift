@@ -32,32 +32,51 @@ import PeerCacheTestTraits
     }
 
     enum Read: CaseIterable {
-        case get, getIfPresent, getMany, getOrLoad, peek, inChildTask
+        case get
+        case getIfPresent
+        case getMany
+        case getOrLoad
+        case peek
+        case inChildTask
 
         func callAsFunction(_ cache: Cache<Int, String>) async throws -> String? {
             switch self {
-            case .get: return try await cache.get(1)
-            case .getIfPresent: return try await cache.getIfPresent(1)
-            case .getMany: return try await cache.getMany([1])[1]
-            case .getOrLoad: return try await cache.getOrLoad(1) { "unused" }
-            case .peek: return cache.peek(1)
-            case .inChildTask: return try await Task { try await cache.get(1) }.value
+            case .get:
+                return try await cache.get(1)
+            case .getIfPresent:
+                return try await cache.getIfPresent(1)
+            case .getMany:
+                return try await cache.getMany([1])[1]
+            case .getOrLoad:
+                return try await cache.getOrLoad(1) { "unused" }
+            case .peek:
+                return cache.peek(1)
+            case .inChildTask:
+                return try await Task { try await cache.get(1) }.value
             }
         }
     }
 
-    enum Loader: CaseIterable { case plain, batch, closure, everywhere }
+    enum Loader: CaseIterable {
+        case plain
+        case batch
+        case closure
+        case everywhere
+    }
 
     @Test(arguments: Loader.allCases, Read.allCases) func loadersBypassTheNearCache(loader: Loader, read: Read) async throws {
-        let peer = try CachePeer.alone(), products = try await productsWithStaleNearEntry(peer)
+        let peer = try CachePeer.alone()
+        let products = try await productsWithStaleNearEntry(peer)
         let page: String?
         switch loader {
-        case .plain: page = try await peer.cache("pages", key: Int.self, value: String.self) { _ in try await read(products) }.get(1)
+        case .plain:
+            page = try await peer.cache("pages", key: Int.self, value: String.self) { _ in try await read(products) }.get(1)
         case .batch:
             page = try await peer.cache("pages", key: Int.self, value: String.self, codec: .utf8, batch: 10) { _ in
                 [1: Loaded(try await read(products))]
             }.get(1)
-        case .closure: page = try await peer.cache("pages", key: Int.self, value: String.self).getOrLoad(1) { try await read(products) }
+        case .closure:
+            page = try await peer.cache("pages", key: Int.self, value: String.self).getOrLoad(1) { try await read(products) }
         case .everywhere:
             let banner = peer.everywhere("banner", initially: "", refreshEvery: .seconds(60)) { try await read(products) ?? "" }
             try await eventually("the banner is loaded") { banner.age != nil }
@@ -68,7 +87,9 @@ import PeerCacheTestTraits
     }
 
     @Test func tasksOutsideOfARunningLoaderUseTheNearCache() async throws {
-        let peer = try CachePeer.alone(), products = try await productsWithStaleNearEntry(peer), source = TestSource()
+        let peer = try CachePeer.alone()
+        let products = try await productsWithStaleNearEntry(peer)
+        let source = TestSource()
         let pages = peer.cache("pages", key: Int.self, value: String.self)
         source.answers(.hang)
         let running = Task { try await pages.getOrLoad(1) { try await source.load() } }
@@ -134,10 +155,13 @@ import PeerCacheTestTraits
 
     /// Returns the expected value for `id`, which lists its ancestors. For example, the parent of 123 is 12, and 123 has the value
     /// "/1/12/123".
-    private static func path(of id: Int) -> String { (id >= 10 ? path(of: id / 10) : "") + "/\(id)" }
+    private static func path(of id: Int) -> String {
+        (id >= 10 ? path(of: id / 10) : "") + "/\(id)"
+    }
 
     private func paths(
-        on peer: CachePeer, _ options: CacheOptions,
+        on peer: CachePeer,
+        _ options: CacheOptions,
         parents: @escaping @Sendable (Cache<Int, String>, [Int]) async throws -> [Int: String] = { try await $0.getMany($1) }
     ) -> Cache<Int, String> {
         let own = Lock<Cache<Int, String>?>(nil)
@@ -158,9 +182,13 @@ import PeerCacheTestTraits
     @Test(arguments: [Read.get, .getMany, .getOrLoad]) func parentAndChildShareABatch(read: Read) async throws {
         let peer = try CachePeer.alone()
         let cache = paths(on: peer, .init(loadTimeout: .seconds(5))) { cache, ids in
-            if read == .getMany { return try await cache.getMany(ids) }
+            if read == .getMany {
+                return try await cache.getMany(ids)
+            }
             var found: [Int: String] = [:]
-            for id in ids { found[id] = try await read == .get ? cache.get(id) : cache.getOrLoad(id) { Self.path(of: id) } }
+            for id in ids {
+                found[id] = try await read == .get ? cache.get(id) : cache.getOrLoad(id) { Self.path(of: id) }
+            }
             return found
         }
         try await expectPaths([4, 45, 456, 4567, 7], in: cache)
@@ -178,7 +206,8 @@ import PeerCacheTestTraits
     }
 
     @Test func batchLoaderReadsItsOwnCacheThroughAnotherCache() async throws {
-        let peer = try CachePeer.alone(), own = Lock<Cache<Int, String>?>(nil)
+        let peer = try CachePeer.alone()
+        let own = Lock<Cache<Int, String>?>(nil)
         let aliases = peer.cache("aliases", key: Int.self, value: String.self) { try await own.withLock { $0 }?.get($0) }
         let cache = paths(on: peer, .init(loadTimeout: .seconds(5))) { try await aliases.getMany($1) }
         own.withLock { $0 = cache }
@@ -187,7 +216,8 @@ import PeerCacheTestTraits
     }
 
     @Test func parentsThatAreNotInTheBatchAreLoadedOnceAndStored() async throws {
-        let peer = try CachePeer.alone(), calls = Lock(0)
+        let peer = try CachePeer.alone()
+        let calls = Lock(0)
         let cache = paths(on: peer, .init()) { cache, ids in
             calls.withLock { $0 += 1 }
             return try await cache.getMany(ids)
@@ -199,7 +229,9 @@ import PeerCacheTestTraits
     }
 
     @Test func parentsThatAreReadOneByOneAreLoadedOnce() async throws {
-        let peer = try CachePeer.alone(), own = Lock<Cache<Int, String>?>(nil), loads = Lock(0)
+        let peer = try CachePeer.alone()
+        let own = Lock<Cache<Int, String>?>(nil)
+        let loads = Lock(0)
         let cache = peer.cache("tree", key: Int.self, value: String.self, codec: .utf8, batch: 100) { ids in
             let cache = try #require(own.withLock { $0 })
             loads.withLock { $0 += ids.count }
@@ -219,7 +251,8 @@ import PeerCacheTestTraits
     }
 
     @Test func longDependencyChainSharesABatch() async throws {
-        let peer = try CachePeer.alone(), own = Lock<Cache<Int, String>?>(nil)
+        let peer = try CachePeer.alone()
+        let own = Lock<Cache<Int, String>?>(nil)
         let cache = peer.cache("thread", key: Int.self, value: String.self, codec: .utf8, batch: 100) { ids in
             let cache = try #require(own.withLock { $0 })
             let earlier = try await cache.getMany(ids.filter { $0 > 1 }.map { $0 - 1 })
@@ -232,7 +265,8 @@ import PeerCacheTestTraits
     }
 
     @Test func keyThatDependsOnItselfTimesOut() async throws {
-        let peer = try CachePeer.alone(), calls = Lock(0)
+        let peer = try CachePeer.alone()
+        let calls = Lock(0)
         let cache = paths(on: peer, .init(loadTimeout: .milliseconds(500))) { cache, _ in
             calls.withLock { $0 += 1 }
             return try await cache.getMany([1])

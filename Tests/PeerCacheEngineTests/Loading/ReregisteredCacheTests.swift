@@ -13,7 +13,8 @@ import PeerCacheTestTraits
             let peer = cluster.peers[0]
             var options = CacheOptions()
             options.loadTimeout = .milliseconds(300)
-            let former = peer.register("c", options: options, types: .untyped, loader: nil), key = former.key([1])
+            let former = peer.register("c", options: options, types: .untyped, loader: nil)
+            let key = former.key([1])
             guard case .lease = await former.joinLoad(key, callerCanLoad: true) else {
                 Issue.record("the first caller should get the lease")
                 return

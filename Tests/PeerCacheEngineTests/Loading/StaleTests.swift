@@ -26,12 +26,16 @@ import PeerCacheTestTraits
 
     @Test(arguments: Kind.allCases) func staleValueIsServedIfLoaderFails(kind: Kind) async throws {
         try await Fixture.with(kind) { fixture in
-            for key in 0..<10 { fixture.storeOnAllPeers("old", key, secondsAgo: 90) }
+            for key in 0..<10 {
+                fixture.storeOnAllPeers("old", key, secondsAgo: 90)
+            }
             fixture.source.answers(.value("new"))
             try await fixture.expect("new", 0)
             fixture.source.answers(.failure)
             let before = fixture.source.loads
-            for _ in 0..<3 { try await fixture.expect("old") }
+            for _ in 0..<3 {
+                try await fixture.expect("old")
+            }
             // The backoff lasts one second, so a slow machine may see more than one load.
             #expect(fixture.source.loads - before <= 3, "loads back off after a failure")
             let many = try await fixture.caches[0].getMany(1..<10)
@@ -57,7 +61,11 @@ import PeerCacheTestTraits
             try await fixture.expect("old")
             try await eventually("the stale window ends") {
                 for cache in fixture.caches {
-                    do { _ = try await cache.get(1) } catch { continue }
+                    do {
+                        _ = try await cache.get(1)
+                    } catch {
+                        continue
+                    }
                     return false
                 }
                 return true
@@ -69,7 +77,9 @@ import PeerCacheTestTraits
         try await Fixture.with(kind, { $0.softTimeout = .milliseconds(20) }) { fixture in
             fixture.source.answers(.hang)
             fixture.storeOnAllPeers("old", secondsAgo: 90)
-            for _ in 0..<3 { try await fixture.expect("old") }
+            for _ in 0..<3 {
+                try await fixture.expect("old")
+            }
             #expect(fixture.source.loads == 1, "all reads share one load")
             // All reads have returned, but the load still completes and its result is stored.
             fixture.source.answers(.value("new"))
@@ -103,12 +113,22 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: Kind.allCases) func valueIsRefreshedBeforeItExpires(kind: Kind) async throws {
-        try await Fixture.with(kind, { ($0.refreshAt, $0.staleFor) = (0.5, .zero) }) { fixture in
+        try await Fixture.with(
+            kind,
+            {
+                $0.refreshAt = 0.5
+                $0.staleFor = .zero
+            }
+        ) { fixture in
             fixture.source.answers(.hang)
             fixture.storeOnAllPeers("fresh", secondsAgo: 50)
-            for _ in 0..<3 { try await fixture.expect("fresh") }
+            for _ in 0..<3 {
+                try await fixture.expect("fresh")
+            }
             try await eventually("the refresh starts while the value is fresh") { fixture.source.loads > 0 }
-            for _ in 0..<3 { try await fixture.expect("fresh") }
+            for _ in 0..<3 {
+                try await fixture.expect("fresh")
+            }
             #expect(fixture.source.loads == 1)
             fixture.source.answers(.value("new"))
             try await eventually("the value is replaced") { try await fixture.caches[0].get(1) == "new" }
@@ -116,7 +136,9 @@ import PeerCacheTestTraits
             // If the refresh fails, the value is kept and further refreshes back off.
             fixture.source.answers(.failure)
             fixture.storeOnAllPeers("fresh", 2, secondsAgo: 50)
-            for _ in 0..<20 { try await fixture.expect("fresh", 2) }
+            for _ in 0..<20 {
+                try await fixture.expect("fresh", 2)
+            }
             try await eventually("a refresh is attempted") { fixture.source.loads > 1 }
             #expect(fixture.source.loads < 10)
             // If the data source no longer has the value, the refresh removes it.
@@ -130,7 +152,9 @@ import PeerCacheTestTraits
         try await Fixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
             try await fixture.expect(nil)
             fixture.source.answers(.failure)
-            for _ in 0..<3 { try await fixture.expect(nil) }
+            for _ in 0..<3 {
+                try await fixture.expect(nil)
+            }
             #expect(try await fixture.caches[0].getMany([1]).isEmpty)
             #expect(fixture.source.loads == 1)
             try await fixture.caches[1].set(1, "new")
@@ -157,7 +181,8 @@ import PeerCacheTestTraits
 
     /// A deploy replaces the peers one by one while the data source is down.
     @Test(arguments: [10, 100_000]) func expiredValuesSurviveADeploy(bytes: Int) async throws {
-        let value = String(repeating: "x", count: bytes), source = TestSource()
+        let value = String(repeating: "x", count: bytes)
+        let source = TestSource()
         source.answers(.failure)
         let options = CacheOptions(ttl: .seconds(60), nearFor: .zero, staleFor: .seconds(600))
         func cache(_ peer: CachePeer) -> Cache<Int, String> {
@@ -165,12 +190,16 @@ import PeerCacheTestTraits
         }
         try await withCluster(of: 1) { peers in
             let first = cache(peers[0])
-            for key in 0..<20 { LoadingFixture(peers: peers, caches: [first], source: source).storeOnAllPeers(value, key, secondsAgo: 90) }
+            for key in 0..<20 {
+                LoadingFixture(peers: peers, caches: [first], source: source).storeOnAllPeers(value, key, secondsAgo: 90)
+            }
             let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let second = cache(next)
             try await withGracefulShutdown(next) {
                 try await eventually("the new peer has joined") { next.readiness.isReady && next.snapshot().memberCount == 2 }
-                for key in 0..<20 { #expect(try await second.get(key) == value) }
+                for key in 0..<20 {
+                    #expect(try await second.get(key) == value)
+                }
                 try await eventually("the new peer stores the expired values") {
                     (0..<20).allSatisfy { second.untyped.storedValue(second.untyped.key($0.keyBytes), orExpired: true) != nil }
                 }
@@ -179,11 +208,16 @@ import PeerCacheTestTraits
     }
 
     @Test func loadedValueWithOlderSourceVersionIsIgnored() async throws {
-        struct Row: Codable, Sendable, Equatable { var version: UInt64 }
+        struct Row: Codable, Sendable, Equatable {
+            var version: UInt64
+        }
         let row = Lock(Row(version: 5))
         try await withCluster(of: 1) { peers in
             let cache = peers[0].cache(
-                "rows", key: Int.self, value: Row.self, codec: .json.versioned { $0.version },
+                "rows",
+                key: Int.self,
+                value: Row.self,
+                codec: .json.versioned { $0.version },
                 options: CacheOptions(ttl: .milliseconds(64), nearFor: .zero, staleFor: .seconds(60))
             ) { _ in row.withLock { $0 } }
             #expect(try await cache.get(1) == Row(version: 5))

@@ -41,26 +41,48 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: LoadingFixture.Kind.allCases) func valuesStoredTogetherExpireAtDifferentTimes(kind: LoadingFixture.Kind) async throws {
-        try await LoadingFixture.with(kind, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
-            let cache = fixture.caches[0], keys = Self.keys
+        try await LoadingFixture.with(
+            kind,
+            {
+                $0.ttlJitter = 0.5
+                $0.staleFor = .zero
+            }
+        ) { fixture in
+            let cache = fixture.caches[0]
+            let keys = Self.keys
             fixture.source.answers(.value("loaded"))
             #expect(try await cache.getMany(keys).count == keys.count)
             expectJitter(try await lifetimes(keys, fixture))
             try await cache.setMany(Dictionary(uniqueKeysWithValues: keys.map { ($0, "set") }))
             expectJitter(try await lifetimes(keys, fixture))
-            for key in keys { try await cache.set(key, "again") }
+            for key in keys {
+                try await cache.set(key, "again")
+            }
             expectJitter(try await lifetimes(keys, fixture))
-            for key in keys { try await cache.set(key, "exact", ttl: .seconds(50)) }
+            for key in keys {
+                try await cache.set(key, "exact", ttl: .seconds(50))
+            }
             #expect(try await lifetimes(keys, fixture).allSatisfy { 49_900...50_064 ~= $0 })
         }
     }
 
     @Test func updateAndGetOrLoadApplyJitter() async throws {
-        try await LoadingFixture.with(.fast, { ($0.ttlJitter, $0.staleFor) = (0.5, .zero) }) { fixture in
-            let cache = fixture.caches[0], keys = Self.keys
-            for key in keys { try await cache.update(key) { $0 = "new" } }
+        try await LoadingFixture.with(
+            .fast,
+            {
+                $0.ttlJitter = 0.5
+                $0.staleFor = .zero
+            }
+        ) { fixture in
+            let cache = fixture.caches[0]
+            let keys = Self.keys
+            for key in keys {
+                try await cache.update(key) { $0 = "new" }
+            }
             expectJitter(try await lifetimes(keys, fixture))
-            for key in keys { #expect(try await cache.getOrLoad(key + 1000) { "mine" } == "mine") }
+            for key in keys {
+                #expect(try await cache.getOrLoad(key + 1000) { "mine" } == "mine")
+            }
             expectJitter(try await lifetimes(keys.map { $0 + 1000 }, fixture))
         }
     }

@@ -13,18 +13,31 @@ import Testing
     }
 
     @Test func estimateCoversStringsCollectionsAndNestedValues() {
-        struct Page { var title: String?, lines: [String], counts: [Int: Int], data: Data }
+        struct Page {
+            var title: String?
+            var lines: [String]
+            var counts: [Int: Int]
+            var data: Data
+        }
         let line = String(repeating: "x", count: 1000)
         let page = Page(
-            title: line, lines: Array(repeating: line, count: 10), counts: Dictionary(uniqueKeysWithValues: zip(0..<1000, 0...)),
-            data: Data(count: 50_000))
+            title: line,
+            lines: Array(repeating: line, count: 10),
+            counts: Dictionary(uniqueKeysWithValues: zip(0..<1000, 0...)),
+            data: Data(count: 50_000)
+        )
         #expect((90_000...96_000).contains(heapBytes(page)), "1,000 + 10,000 + 32,000 + 50,000 bytes, plus headers")
         #expect(heapBytes("short") == 0 && heapBytes([Int]()) == 0 && heapBytes(0..<Int.max) == 0)
     }
 
     @Test func estimateStopsAtItsBudgetAndAtClassInstances() {
-        indirect enum List { case end, node(String, List) }
-        final class Object { let text = String(repeating: "x", count: 10_000) }
+        indirect enum List {
+            case end
+            case node(String, List)
+        }
+        final class Object {
+            let text = String(repeating: "x", count: 10_000)
+        }
         let list = (0..<1000).reduce(List.end) { list, _ in .node(String(repeating: "x", count: 60), list) }
         #expect((1000...25_600).contains(heapBytes(list)) && heapBytes(Object()) < 100)
     }
@@ -32,9 +45,13 @@ import Testing
     /// Each number takes two bytes as JSON, and eight bytes in memory.
     @Test func nearCacheHoldsAtMostTwiceItsBudgetOfDecodedValues() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = peers[0].cache("numbers", key: Int.self, value: [Int].self), numbers = Array(repeating: 1, count: 2000)
-            for key in 0..<500 { try await cache.set(key, numbers) }
-            let decodedBytes = peers[0].snapshot().nearEntries * numbers.count * 8, budget = (16 << 20) / 8
+            let cache = peers[0].cache("numbers", key: Int.self, value: [Int].self)
+            let numbers = Array(repeating: 1, count: 2000)
+            for key in 0..<500 {
+                try await cache.set(key, numbers)
+            }
+            let decodedBytes = peers[0].snapshot().nearEntries * numbers.count * 8
+            let budget = (16 << 20) / 8
             #expect((budget...2 * budget).contains(decodedBytes))
         }
     }
@@ -45,7 +62,9 @@ import Testing
         final class Page: Codable, Sendable {
             let text: String
 
-            init(text: String) { self.text = text }
+            init(text: String) {
+                self.text = text
+            }
         }
         try await withCluster(of: 1) { peers in
             let pageBytes = 64 << 10

@@ -13,7 +13,9 @@ import PeerCacheTestTraits
 private final class Number: Sendable {
     private let state: Lock<UInt64>
 
-    init(_ value: UInt64) { state = Lock(value) }
+    init(_ value: UInt64) {
+        state = Lock(value)
+    }
 
     var value: UInt64 {
         get { state.withLock { $0 } }
@@ -29,7 +31,8 @@ private final class Number: Sendable {
     /// Registers the cache on each peer, and waits for the slot transfers that the registration starts. Peers create no near-cache entries
     /// until those transfers have finished.
     private func caches(
-        _ peers: [CachePeer], loader: (@Sendable (Int) async throws -> String?)? = nil
+        _ peers: [CachePeer],
+        loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Cache<Int, String>] {
         let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: Self.options, loader: loader) }
         try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }
@@ -39,7 +42,9 @@ private final class Number: Sendable {
     /// Returns the keys in `range` that `peer` owns.
     private func keys(of peer: CachePeer, _ cache: Cache<Int, String>, in range: Range<Int>) async throws -> [Int] {
         var owned: [Int] = []
-        for key in range where try await cache.explain(key).owner == peer.id { owned.append(key) }
+        for key in range where try await cache.explain(key).owner == peer.id {
+            owned.append(key)
+        }
         return owned
     }
 
@@ -59,7 +64,9 @@ private final class Number: Sendable {
             try await caches[1].set(key, "own")
             #expect(caches[1].peek(key) == "own")
             try await caches[2].set(key, "theirs")
-            for cache in caches { try await eventually("all peers read the last value") { try await cache.get(key) == "theirs" } }
+            for cache in caches {
+                try await eventually("all peers read the last value") { try await cache.get(key) == "theirs" }
+            }
         }
     }
 
@@ -67,11 +74,19 @@ private final class Number: Sendable {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             let keys = try await keys(of: peers[0], caches[0], in: 0..<100)
-            for key in keys { try await caches[0].set(key, "old") }
+            for key in keys {
+                try await caches[0].set(key, "old")
+            }
             _ = try await caches[1].getMany(keys)
-            for key in keys { #expect(caches[1].peek(key) == "old") }
-            for key in keys { try await caches[0].set(key, "new") }
-            for key in keys { try await eventually("key \(key)") { try await caches[1].get(key) == "new" } }
+            for key in keys {
+                #expect(caches[1].peek(key) == "old")
+            }
+            for key in keys {
+                try await caches[0].set(key, "new")
+            }
+            for key in keys {
+                try await eventually("key \(key)") { try await caches[1].get(key) == "new" }
+            }
         }
     }
 
@@ -79,17 +94,23 @@ private final class Number: Sendable {
     /// The reader must receive an invalidation.
     @Test(arguments: [3, 5000]) func valueReplacedDuringReadIsInvalidated(bytes: Int) async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers), untyped = caches[0].untyped
+            let caches = try await caches(peers)
+            let untyped = caches[0].untyped
             let key = untyped.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
             @Sendable func write(_ letter: UInt8) -> Bool {
                 let value = Content.value(ByteBuffer(repeating: letter, count: bytes), ttl: nil, isFill: false)
-                return if case .replicate = untyped.owner.store(KeyOwner.Write(content: value), to: key).step { true } else { false }
+                return if case .replicate = untyped.owner.store(KeyOwner.Write(content: value), to: key).step {
+                    true
+                } else {
+                    false
+                }
             }
             let reader = try #require(PeerID(peers[1].id).flatMap { peers[0].cluster.directory.connection(to: $0) })
             try #require(write(1))
             key.withView { key in
                 var wire = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (wire.id, wire.key) = (.max, key.bytes)  // No caller waits for this ID.
+                wire.id = .max
+                wire.key = key.bytes  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: untyped, callers: peers[0].engine.callers)
                 let isAnswered = request.respondWithStoredValue(usesNear: true) { write(2) }
                 #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
@@ -108,7 +129,9 @@ private final class Number: Sendable {
             try await caches[1].expect(key, "old")
             row.withLock { $0 = "new" }
             let filler = String(repeating: "x", count: 20_000)
-            for other in keys.dropFirst() { try await caches[0].set(other, filler) }
+            for other in keys.dropFirst() {
+                try await caches[0].set(other, filler)
+            }
             try #require(try await caches[0].explain(key).isHeld == false)
             #expect(caches[1].peek(key) == "old")
             try await caches[0].expect(key, "new")
@@ -122,7 +145,9 @@ private final class Number: Sendable {
             var before: [Int: String] = [:]
             for key in 0..<300 {
                 try await caches[1].set(key, "old")
-                for cache in caches { try await cache.expect(key, "old") }
+                for cache in caches {
+                    try await cache.expect(key, "old")
+                }
                 before[key] = try await caches[0].explain(key).owner
             }
             try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)])) { third in
@@ -130,10 +155,13 @@ private final class Number: Sendable {
                 try await eventually("all agree on three members") {
                     ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
                 }
-                var moved = 0, cached = 0
+                var moved = 0
+                var cached = 0
                 for key in 0..<300 {
                     if try await caches[0].explain(key).owner == before[key] {
-                        if caches[0].peek(key) == "old" { cached += 1 }
+                        if caches[0].peek(key) == "old" {
+                            cached += 1
+                        }
                         continue
                     }
                     moved += 1
@@ -154,14 +182,22 @@ private final class Number: Sendable {
             // The owner uses 1/64 of its 2 MiB for the table that tracks near-cache entries, so the table has room for 1,024 entries. The
             // reader's near cache holds about 1,700 entries, so the owner's table fills up first.
             let keys = try await keys(of: peers[0], caches[0], in: 0..<3200)
-            for key in keys { try await caches[0].set(key, "old") }
-            for key in keys { try await caches[1].expect(key, "old") }
+            for key in keys {
+                try await caches[0].set(key, "old")
+            }
+            for key in keys {
+                try await caches[1].expect(key, "old")
+            }
             try await eventually("near-cache entries are invalidated") { peers[1].snapshot().invalidationsReceived > 100 }
             let cached = keys.filter { caches[1].peek($0) != nil }.count
             #expect(cached > 500 && cached <= 1024, "\(cached) of \(keys.count)")
             #expect(peers[0].snapshot().sharersDisplaced > 100)
-            for key in keys { try await caches[0].set(key, "new") }
-            for key in keys { try await eventually("key \(key)") { try await caches[1].get(key) == "new" } }
+            for key in keys {
+                try await caches[0].set(key, "new")
+            }
+            for key in keys {
+                try await eventually("key \(key)") { try await caches[1].get(key) == "new" }
+            }
         }
     }
 
@@ -170,10 +206,16 @@ private final class Number: Sendable {
             let caches = try await caches(peers)
             for key in 0..<60 {
                 try await caches[0].set(key, "old")
-                for cache in caches { try await cache.expect(key, "old") }
+                for cache in caches {
+                    try await cache.expect(key, "old")
+                }
             }
             try await caches[1].removeAll()
-            for key in 0..<60 { for cache in caches { try await cache.expect(key, nil) } }
+            for key in 0..<60 {
+                for cache in caches {
+                    try await cache.expect(key, nil)
+                }
+            }
         }
     }
 
@@ -196,20 +238,24 @@ private final class Number: Sendable {
     /// The owner answers every read with the value "v" and stamp 1. Each response also carries an invalidation sequence number, which
     /// `body` can change through its `Number` argument. When asked for a key's current stamp, the owner reports `ownerClock`.
     private func withScriptedOwner(
-        ownerClock: Number = Number(0), _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
+        ownerClock: Number = Number(0),
+        _ body: (CachePeer, Cache<Int, String>, ScriptedPeer, Number, (Int, Int)) async throws -> Void
     ) async throws {
         let number = Number(5)
         try await withCluster(of: 1) { peers in
             let cache = try await caches(peers)[0]
             try await ScriptedPeer.join(
-                peers[0], weight: 1,
+                peers[0],
+                weight: 1,
                 answer: { request, connection in
                     if request.kind == .inspect {
                         var response = WireResponse(id: request.id, status: .absent)
                         response.stamp = Stamp(clock: ownerClock.value, origin: 1)
                         connection.respond(response)
                     }
-                    guard request.kind == .get else { return request.kind == .inspect }
+                    guard request.kind == .get else {
+                        return request.kind == .inspect
+                    }
                     var response = WireResponse(id: request.id, status: .ok)
                     response.stamp = Stamp(clock: 1 << 16, origin: 1)
                     response.near = request.flags.contains(.near) ? number.value : 0
@@ -237,7 +283,10 @@ private final class Number: Sendable {
     }
 
     private func sendInvalidation(
-        _ peer: CachePeer, _ owner: ScriptedPeer, _ subject: WireInvalidation.Subject, number: UInt64
+        _ peer: CachePeer,
+        _ owner: ScriptedPeer,
+        _ subject: WireInvalidation.Subject,
+        number: UInt64
     ) async throws {
         let connection = try #require(PeerID(peer.id).flatMap { owner.connection(to: $0) })
         connection.post { _, frames in frames.append(WireInvalidation(subject, number: number)) }
@@ -247,7 +296,9 @@ private final class Number: Sendable {
             request.id = id
             frames.append(request)
         }
-        if case .failure(let error) = answer { throw error }
+        if case .failure(let error) = answer {
+            throw error
+        }
     }
 
     private static let stamp = Stamp(clock: 2 << 16, origin: 1)
@@ -323,7 +374,9 @@ private final class Number: Sendable {
 
     @Test func closedConnectionInvalidatesNearEntries() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
-            let id = try #require(PeerID(peer.id)), first = try #require(owner.connection(to: id)), digest = peer.snapshot().placementDigest
+            let id = try #require(PeerID(peer.id))
+            let first = try #require(owner.connection(to: id))
+            let digest = peer.snapshot().placementDigest
             first.close(.idle)
             try await eventually("the near-cache entries are invalidated") { cache.peek(keys.0) == nil && cache.peek(keys.1) == nil }
             try await eventually("the peers reconnect") { owner.connection(to: id).map { $0 !== first } ?? false }

@@ -28,10 +28,15 @@ import PeerCacheTestTraits
             #expect(allocations { names.peek(String(decoding: Array(name.utf8), as: UTF8.self)) != nil } >= 1000)
 
             // `get` does not suspend on a near-cache hit, so the task stays on this thread and the per-thread count is valid.
-            var hits = 0, counted: Int64 = 0
+            var hits = 0
+            var counted: Int64 = 0
             for _ in 0..<2 {  // Only the second round counts, because the first allocates memory for the task itself.
                 let before = peercache_test_allocations()
-                for _ in 0..<1000 { if try await numbers.get(7) != nil { hits += 1 } }
+                for _ in 0..<1000 {
+                    if try await numbers.get(7) != nil {
+                        hits += 1
+                    }
+                }
                 counted = peercache_test_allocations() - before
             }
             #expect(hits == 2000)
@@ -43,7 +48,9 @@ import PeerCacheTestTraits
     private func allocations(_ hit: () -> Bool) -> Int64 {
         let before = peercache_test_allocations()
         var hits = 0
-        for _ in 0..<1000 where hit() { hits += 1 }
+        for _ in 0..<1000 where hit() {
+            hits += 1
+        }
         let counted = peercache_test_allocations() - before
         #expect(hits == 1000)
         return counted

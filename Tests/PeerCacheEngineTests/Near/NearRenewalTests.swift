@@ -13,7 +13,9 @@ import Testing
     private typealias Strings = Cache<Int, String>
 
     private func caches(
-        _ peers: [CachePeer], _ options: CacheOptions = .init(), loader: (@Sendable (Int) async throws -> String?)? = nil
+        _ peers: [CachePeer],
+        _ options: CacheOptions = .init(),
+        loader: (@Sendable (Int) async throws -> String?)? = nil
     ) async throws -> [Strings] {
         let caches = peers.map { $0.cache("near", key: Int.self, value: String.self, options: options, loader: loader) }
         try await eventually("all peers are ready") { peers.allSatisfy(\.readiness.isReady) }
@@ -41,9 +43,19 @@ import Testing
     @Test func entriesOutliveNearForAtReadersAndAtTheOwner() async throws {
         try await withCluster(of: 3) { peers in
             let caches = try await caches(peers)
-            for key in 0..<30 { try await caches[1].set(key, "value") }
-            try await repeating(seconds: 1.5) { for key in 0..<30 { try await caches[0].expect(key, "value") } }
-            try await repeating(seconds: 5) { for key in 0..<30 { #expect(caches[0].nearValue(key) == "value") } }
+            for key in 0..<30 {
+                try await caches[1].set(key, "value")
+            }
+            try await repeating(seconds: 1.5) {
+                for key in 0..<30 {
+                    try await caches[0].expect(key, "value")
+                }
+            }
+            try await repeating(seconds: 5) {
+                for key in 0..<30 {
+                    #expect(caches[0].nearValue(key) == "value")
+                }
+            }
             #expect((20...45).contains(peers[0].cluster.counters.value(.nearRenewals)), "about three per second to each of two owners")
             try await caches[2].set(7, "new")
             try await ClusterClock.sleep(for: .milliseconds(5))
@@ -53,7 +65,8 @@ import Testing
 
     @Test func idlePeersStopRenewingAndKeepTheirEntries() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             var renewals: [UInt64] { peers.map { $0.cluster.counters.value(.nearRenewals) } }
             try await caches[0].set(key, "value")
             try await ClusterClock.sleep(for: .seconds(3))
@@ -71,7 +84,8 @@ import Testing
 
     @Test func readerThatCannotReachTheOwnerStopsAfterNearFor() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             try await caches[1].set(key, "old")
             try await warm(caches[0], key, "old")
             try peers[0].setLink(to: peers[1], isBlocked: true)
@@ -87,19 +101,23 @@ import Testing
     /// Makes a reader send renewals to an owner for a while, by reading another cache. Reading the key under test would report it to the
     /// owner, which would then invalidate it, whether or not the reader had been told of the change.
     private func renew(at reader: CachePeer, from owner: CachePeer, seconds: Double) async throws {
-        let cache = reader.cache("other", key: Int.self, value: String.self), key = try key(ownedBy: owner, cache)
+        let cache = reader.cache("other", key: Int.self, value: String.self)
+        let key = try key(ownedBy: owner, cache)
         try await repeating(seconds: seconds) { try await cache.expect(key, "other") }
     }
 
     private func registerOtherCache(_ peers: [CachePeer]) {
-        for peer in peers { _ = peer.cache("other", key: Int.self, value: String.self) { _ in "other" } }
+        for peer in peers {
+            _ = peer.cache("other", key: Int.self, value: String.self) { _ in "other" }
+        }
     }
 
     /// The owner sends no invalidations for these removals, because the caller contacts every member itself.
     @Test(arguments: [false, true]) func readerLearnsOfMissedBulkRemovalFromTheOwner(isTagged: Bool) async throws {
         try await withCluster(of: 3) { peers in
             registerOtherCache(peers)
-            let caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             try await caches[0].set(key, "old", tags: ["tag"])
             try await renew(at: peers[0], from: peers[1], seconds: 2)
             #expect(caches[0].nearValue(key) == "old")
@@ -117,7 +135,8 @@ import Testing
     @Test func ownerPassesOnATagRemovalThatItLearnedFromAnotherOwner() async throws {
         try await withCluster(of: 3) { peers in
             registerOtherCache(peers)
-            let caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             try await caches[0].set(key, "old", tags: ["tag"])
             async let second: Void = renew(at: peers[1], from: peers[2], seconds: 3)
             async let first: Void = renew(at: peers[0], from: peers[1], seconds: 3)
@@ -131,14 +150,19 @@ import Testing
 
     @Test func ownerThatMayHaveBeenReplacedDoesNotExtendItsOwnEntries() async throws {
         try await withCluster(of: 3) { peers in
-            let caches = try await caches(peers), key = try key(ownedBy: peers[0], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[0], caches[0])
             try await caches[0].set(key, "value")
             try await warm(caches[0], key, "value")
-            for other in peers[1...] { try peers[0].setLink(to: other, isBlocked: true) }
+            for other in peers[1...] {
+                try peers[0].setLink(to: other, isBlocked: true)
+            }
             // The lease allows writes for another half second.
             try await repeating(seconds: 1.5) { _ = caches[0].nearValue(key) }
             try await repeating(seconds: 0.5) { #expect(caches[0].nearValue(key) == nil) }
-            for other in peers[1...] { try peers[0].setLink(to: other, isBlocked: false) }
+            for other in peers[1...] {
+                try peers[0].setLink(to: other, isBlocked: false)
+            }
         }
     }
 
@@ -146,7 +170,8 @@ import Testing
     @Test func valueReturnedAfterAFailedLoadIsNotNearCached() async throws {
         struct Failure: Error {}
         try await withCluster(of: 2) { peers in
-            let owner = try await caches([peers[1]], .init(copies: 1))[0], key = try key(ownedBy: peers[1], owner)
+            let owner = try await caches([peers[1]], .init(copies: 1))[0]
+            let key = try key(ownedBy: peers[1], owner)
             let reader = try await caches([peers[0]], .init(copies: 1)) { key in
                 try await owner.set(key, "old")
                 throw Failure()
@@ -161,7 +186,9 @@ import Testing
     @Test func loadThatStoresNothingInvalidatesEntriesOfAnEvictedValue() async throws {
         let rows = Rows()
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers) { rows.query($0) }, key = try key(ownedBy: peers[1], caches[0]), owner = caches[1].untyped
+            let caches = try await caches(peers) { rows.query($0) }
+            let key = try key(ownedBy: peers[1], caches[0])
+            let owner = caches[1].untyped
             rows.set(key, "row")
             try await caches[0].expect(key, "row")
             owner.key(key.keyBytes).withView { _ = owner.store.drop(owner.id($0.hash), $0.bytes.bytes, below: nil) }
@@ -174,10 +201,12 @@ import Testing
 
     @Test func hotKeyStaysRegisteredWhileColdKeysFillTheSharerDirectory() async throws {
         try await withCluster(of: 2, configure: { $0.memory = .megabytes(2) }) { peers in
-            let caches = try await caches(peers) { _ in "value" }, hot = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers) { _ in "value" }
+            let hot = try key(ownedBy: peers[1], caches[0])
             try await warm(caches[0], hot, "value")
             // Each set of the directory has four entries. The other keys in the hot key's set are registered a second apart.
-            let hash = caches[0].untyped.hash(hot.keyBytes), reader = peers[0].cluster.me
+            let hash = caches[0].untyped.hash(hot.keyBytes)
+            let reader = peers[0].cluster.me
             for number in 1...5 as ClosedRange<UInt64> {
                 _ = peers[1].engine.coherence.registerReader(hash ^ number << 40, .zero, with: reader, nearMilliseconds: 1000)
                 try await repeating(seconds: 1) { #expect(caches[0].nearValue(hot) == "value") }
@@ -189,9 +218,13 @@ import Testing
     /// A reader can miss both placements, so it relies on the owner to tell it that another peer has served the slots in between.
     @Test func ownerReportsSlotsThatItLostAndRegained() async throws {
         try await withTestCluster(2, configure: { $0 = testConfiguration() }) { cluster in
-            let peers = cluster.peers, owner = peers[1].cluster.me, coherence = peers[1].engine.coherence
-            let position = coherence.confirmation(for: peers[0].cluster.me, after: 0).position, before = peers[0].cluster.routing.placement
-            let third = try await cluster.join(), during = third.cluster.routing.placement
+            let peers = cluster.peers
+            let owner = peers[1].cluster.me
+            let coherence = peers[1].engine.coherence
+            let position = coherence.confirmation(for: peers[0].cluster.me, after: 0).position
+            let before = peers[0].cluster.routing.placement
+            let third = try await cluster.join()
+            let during = third.cluster.routing.placement
             try await cluster.stop(third)
             let moved = SlotSet(Slot.all.filter { before.owner(of: $0) == owner && during.owner(of: $0) != owner })
             let lost = coherence.confirmation(for: peers[0].cluster.me, after: position).lostSlots
@@ -203,8 +236,14 @@ import Testing
         try await withCluster(of: 2) { peers in
             let cache = try await caches(peers)[0]
             let keys = Array((0..<100).filter { peers[1].cluster.routing.isOwned(cache.untyped.hash($0.keyBytes)) }.prefix(2))
-            for key in keys { try await cache.set(key, "value") }
-            try await repeating(seconds: 2) { for key in keys { try await cache.expect(key, "value") } }
+            for key in keys {
+                try await cache.set(key, "value")
+            }
+            try await repeating(seconds: 2) {
+                for key in keys {
+                    try await cache.expect(key, "value")
+                }
+            }
             peers[1].engine.coherence.stoppedServing([cache.untyped.key(keys[0].keyBytes).slot])
             try await repeating(seconds: 0.5) { #expect(cache.nearValue(keys[1]) == "value") }
             #expect(cache.nearValue(keys[0]) == nil)
@@ -213,9 +252,13 @@ import Testing
 
     @Test func delayedResponseDoesNotStartANewLifetime() async throws {
         try await withTestCluster(3, configure: { $0 = testConfiguration() }) { cluster in
-            let peers = cluster.peers, caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let peers = cluster.peers
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             try await caches[1].set(key, "old")
-            let untyped = caches[0].untyped, hashed = untyped.key(key.keyBytes), token = untyped.nearToken(hashed.hash)
+            let untyped = caches[0].untyped
+            let hashed = untyped.key(key.keyBytes)
+            let token = untyped.nearToken(hashed.hash)
             let found = try #require(try await untyped.read(hashed))
             try await cluster.pause(peers[0])
             try await caches[1].set(key, "new")
@@ -227,7 +270,8 @@ import Testing
 
     @Test func entriesEndWithTheirTTL() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers), key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers)
+            let key = try key(ownedBy: peers[1], caches[0])
             try await caches[1].set(key, "value", ttl: .milliseconds(3500))
             let end = ClusterClock.monotonicMilliseconds + 3500
             try await warm(caches[0], key, "value")
@@ -256,9 +300,19 @@ import Testing
     }
 
     @Test func nearHitsProtectAValueFromEvictionOnAllReplicas() async throws {
-        try await withCluster(of: 3, configure: { ($0.memory, $0.eviction) = (.megabytes(2), .lru) }) { peers in
-            let caches = try await caches(peers, .init(copies: 3)), hot = try key(ownedBy: peers[1], caches[0]), cold = -1
-            for key in [hot, cold] { try await caches[1].set(key, "value") }
+        try await withCluster(
+            of: 3,
+            configure: {
+                $0.memory = .megabytes(2)
+                $0.eviction = .lru
+            }
+        ) { peers in
+            let caches = try await caches(peers, .init(copies: 3))
+            let hot = try key(ownedBy: peers[1], caches[0])
+            let cold = -1
+            for key in [hot, cold] {
+                try await caches[1].set(key, "value")
+            }
             try await warm(caches[0], hot, "value")
             // The writes replace the stores' contents about every four seconds.
             var next = 1000
@@ -267,7 +321,9 @@ import Testing
                 try await caches[2].set(next, String(repeating: "x", count: 15_000))
                 #expect(caches[0].nearValue(hot) == "value")
             }
-            func isStored(_ key: Int) -> [Bool] { caches.map { $0.untyped.key(key.keyBytes).withView($0.untyped.storedInfo) != nil } }
+            func isStored(_ key: Int) -> [Bool] {
+                caches.map { $0.untyped.key(key.keyBytes).withView($0.untyped.storedInfo) != nil }
+            }
             #expect(isStored(hot) == [true, true, true] && isStored(cold) == [false, false, false])
         }
     }
@@ -275,7 +331,8 @@ import Testing
     @Test func valueThatTheOwnerHasLostIsLoadedAgain() async throws {
         let rows = Rows()
         try await withCluster(of: 2) { peers in
-            let caches = try await caches(peers) { rows.query($0) }, key = try key(ownedBy: peers[1], caches[0])
+            let caches = try await caches(peers) { rows.query($0) }
+            let key = try key(ownedBy: peers[1], caches[0])
             rows.set(key, "row")
             try await warm(caches[0], key, "row")
             let owner = caches[1].untyped
@@ -288,14 +345,18 @@ import Testing
     @Test func hotKeysAreNamedAtALowReadRate() async throws {
         try await withCluster(of: 2) { peers in
             let cache = try await caches(peers)[0]
-            for key in 0..<200 { try await cache.set(key, "value") }
+            for key in 0..<200 {
+                try await cache.set(key, "value")
+            }
             var next = 0
             try await repeating(seconds: 10) {
                 for _ in 0..<15 {
                     next += 1
                     _ = try await cache.get(next % 200)
                 }
-                for _ in 0..<10 { _ = try await cache.get(7) }
+                for _ in 0..<10 {
+                    _ = try await cache.get(7)
+                }
             }
             let hottest = try #require(peers[0].engine.hotKeys.top(1).first)
             #expect(hottest.key.bytes == 7.keyBytes && (0.25...0.55).contains(hottest.share), "\(hottest.share)")
@@ -316,7 +377,8 @@ import Testing
 
     @Test func entriesAreDroppedWhenTheOwnerRegistersTheCacheWithoutANearCache() async throws {
         try await withCluster(of: 2) { peers in
-            let cache = try await caches([peers[0]])[0], key = try key(ownedBy: peers[1], cache)
+            let cache = try await caches([peers[0]])[0]
+            let key = try key(ownedBy: peers[1], cache)
             try await eventually("the value is stored") { (try? await cache.set(key, "old")) != nil }
             try await warm(cache, key, "old")
             try await caches([peers[1]], .init(nearFor: .zero))[0].set(key, "new")
@@ -329,11 +391,14 @@ import Testing
         try await withCluster(of: 1) { peers in
             let cache = try await caches(peers)[0]
             try await ScriptedPeer.join(
-                peers[0], weight: 1, script: { $0 == .renewNear ? .overloaded : nil },
+                peers[0],
+                weight: 1,
+                script: { $0 == .renewNear ? .overloaded : nil },
                 answer: { request, connection in
                     guard request.kind == .get else { return false }
                     var response = WireResponse(id: request.id, status: .ok)
-                    (response.stamp, response.near) = (Stamp(clock: 1 << 16, origin: 1), 5)
+                    response.stamp = Stamp(clock: 1 << 16, origin: 1)
+                    response.near = 5
                     Array("v".utf8).withUnsafeBytes {
                         response.value = $0
                         connection.respond(response)
@@ -353,7 +418,10 @@ import Testing
     @Test func malformedRenewalIsRejected() async throws {
         try await withCluster(of: 2) { peers in
             let response = await peers[0].cluster.call(
-                peers[1].cluster.me, Message(.renewNear, body: [0xFF, 0xFF]), timeout: peers[0].cluster.defaultTimeout)
+                peers[1].cluster.me,
+                Message(.renewNear, body: [0xFF, 0xFF]),
+                timeout: peers[0].cluster.defaultTimeout
+            )
             #expect(response.status == .malformed)
         }
     }
@@ -362,7 +430,9 @@ import Testing
     /// back an old value, so every stale read is the near cache's.
     @Test(arguments: Seeds.sweep(1...3)) func noHitIsStaleForLongerThanNearFor(seed: UInt64) async throws {
         try await withTestCluster(4, configure: { $0 = testConfiguration() }) { cluster in
-            let peers = cluster.peers, caches = try await caches(peers, .init(copies: 1)), keys = 0..<12
+            let peers = cluster.peers
+            let caches = try await caches(peers, .init(copies: 1))
+            let keys = 0..<12
             /// For each key, the time at which each version was overwritten.
             let overwritten = Lock<[Int: [Int: UInt64]]>([:])
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -383,12 +453,19 @@ import Testing
                     }
                 }
                 for cache in caches {
-                    group.addTask { try await repeating(seconds: 600) { for key in keys { _ = try? await cache.get(key) } } }
+                    group.addTask {
+                        try await repeating(seconds: 600) {
+                            for key in keys {
+                                _ = try? await cache.get(key)
+                            }
+                        }
+                    }
                     group.addTask { @Sendable in
                         try await repeating(seconds: 600) {
                             for key in keys {
                                 guard let version = cache.nearValue(key).flatMap({ Int($0) }) else { continue }
-                                let now = ClusterClock.monotonicMilliseconds, since = overwritten.withLock { $0[key]?[version] } ?? now
+                                let now = ClusterClock.monotonicMilliseconds
+                                let since = overwritten.withLock { $0[key]?[version] } ?? now
                                 #expect(now <= since + 1000, "PEERCACHE_SEED=\(seed): key \(key), version \(version)")
                             }
                         }
@@ -397,14 +474,24 @@ import Testing
                 var random = SeededRandom(seed: seed)
                 for fault in [0, 1, 2].shuffled(using: &random) {
                     try await ClusterClock.sleep(for: .seconds(3))
-                    let victims = peers.shuffled(using: &random),
-                        duration = Duration.milliseconds(Int.random(in: 1500..<9000, using: &random))
+                    let victims = peers.shuffled(using: &random)
+                    let duration = Duration.milliseconds(Int.random(in: 1500..<9000, using: &random))
                     let links = fault == 0 ? [] : fault == 1 ? [victims[1]] : Array(victims.dropFirst())
-                    if fault == 0 { try await cluster.pause(victims[0]) }
-                    for other in links { try victims[0].setLink(to: other, isBlocked: true) }
+                    if fault == 0 {
+                        try await cluster.pause(victims[0])
+                    }
+                    for other in links {
+                        try victims[0].setLink(to: other, isBlocked: true)
+                    }
                     try await ClusterClock.sleep(for: duration)
-                    for other in links { try victims[0].setLink(to: other, isBlocked: false) }
-                    if fault == 0 { try await cluster.resume(victims[0]) } else { try await cluster.settle() }
+                    for other in links {
+                        try victims[0].setLink(to: other, isBlocked: false)
+                    }
+                    if fault == 0 {
+                        try await cluster.resume(victims[0])
+                    } else {
+                        try await cluster.settle()
+                    }
                 }
                 try await ClusterClock.sleep(for: .seconds(3))
             }

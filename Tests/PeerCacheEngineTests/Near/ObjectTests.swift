@@ -11,7 +11,10 @@ import PeerCacheTestTraits
 @Suite(.simulated) struct ObjectTests {
     private final class Row: Codable, @unchecked Sendable {  // Unchecked, because the tests mutate each object in only one task.
         var text: String
-        init(_ text: String) { self.text = text }
+
+        init(_ text: String) {
+            self.text = text
+        }
     }
 
     @Test func eachReaderGetsItsOwnObject() async throws {
@@ -55,7 +58,8 @@ import PeerCacheTestTraits
             let options = CacheOptions(nearFor: .seconds(60), sharesObjects: true)
             let caches = peers.map { $0.cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") } }
             for key in 0..<6 {
-                let first = try await caches[0].get(key), second = try await caches[0].get(key)
+                let first = try await caches[0].get(key)
+                let second = try await caches[0].get(key)
                 #expect(first != nil && first === second)
             }
         }
@@ -81,7 +85,9 @@ import PeerCacheTestTraits
             $0.logger = log.logger
             $0.logger.logLevel = .notice
         }
-        for _ in 0..<2 { _ = peer.cache("rows", key: Int.self, value: [Int: Row?].self) }
+        for _ in 0..<2 {
+            _ = peer.cache("rows", key: Int.self, value: [Int: Row?].self)
+        }
         _ = peer.cache("shared", key: Int.self, value: Row.self, options: .init(sharesObjects: true))
         _ = peer.cache("texts", key: Int.self, value: [String?].self)
         let lines = log.lines.filter { $0.contains("sharesObjects") }

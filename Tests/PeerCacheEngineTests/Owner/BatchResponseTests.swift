@@ -14,12 +14,14 @@ import PeerCacheTestTraits
     /// - Parameter status: The status of the response to `getMany`.
     /// - Returns: The sorted values, and the number of keys that were requested individually.
     private func readFourKeys(_ block: [UInt8], _ status: ResponseStatus = .ok) async throws -> (values: [UInt8], singleReads: Int) {
-        var values: [UInt8] = [], singleReads = 0
+        var values: [UInt8] = []
+        var singleReads = 0
         try await withCluster(of: 1) { peers in
             let options = CacheOptions(copies: 1, nearFor: .zero)
             let cache = peers[0].cache("many", key: Int.self, value: [UInt8].self, options: options)
             try await ScriptedPeer.join(
-                peers[0], weight: 1,
+                peers[0],
+                weight: 1,
                 script: { $0 == .inspect ? .absent : nil },
                 answer: { request, connection in
                     guard request.kind == .get || request.kind == .getMany else { return false }
@@ -36,7 +38,9 @@ import PeerCacheTestTraits
                 }
                 var keys: [Int] = []
                 for key in 0..<100 where keys.count < 4 {
-                    if try await cache.explain(key).owner == owner.id.description { keys.append(key) }
+                    if try await cache.explain(key).owner == owner.id.description {
+                        keys.append(key)
+                    }
                 }
                 defer { singleReads = owner.count(of: .get) }
                 let found = try await cache.getMany(keys + keys)
@@ -101,7 +105,9 @@ import PeerCacheTestTraits
             let caches = peers.map { peer in
                 peer.cache("many", key: Int.self, value: Int.self, codec: .json, options: .init(nearFor: .zero)) { key in
                     calls.withLock { $0.append(key) }
-                    if key % 10 == 3 { throw Broken() }
+                    if key % 10 == 3 {
+                        throw Broken()
+                    }
                     return key
                 }
             }
@@ -117,7 +123,8 @@ import PeerCacheTestTraits
 
     /// The test's loader blocks until the loads of all keys have started, so the test fails if any loads run sequentially.
     @Test func allOwnersLoadConcurrently() async throws {
-        let running = Lock(0), keys = 0..<60
+        let running = Lock(0)
+        let keys = 0..<60
         let loader: @Sendable (Int) async throws -> Int? = { key in
             running.withLock { $0 += 1 }
             try await eventually("all loads run") { running.withLock { $0 } == keys.count }

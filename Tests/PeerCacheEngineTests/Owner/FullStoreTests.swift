@@ -9,7 +9,8 @@ import PeerCacheTestTraits
 
 /// Tests that sessions survive the loss of their owner, even while another cache keeps every peer's store full.
 @Suite(.simulated, .timeLimit(.minutes(3))) struct FullStoreTests {
-    private static let page = [UInt8](repeating: 1, count: 8_000), sessionIDs = Array(0..<200)
+    private static let page = [UInt8](repeating: 1, count: 8_000)
+    private static let sessionIDs = Array(0..<200)
 
     private static func sessions(_ peer: CachePeer) -> Cache<Int, Int> {
         peer.cache("sessions", key: Int.self, value: Int.self, options: .init(nearFor: .zero))
@@ -25,13 +26,24 @@ import PeerCacheTestTraits
 
     /// Calls `round` until the contents of every store have been replaced at least twice, and then kills a peer.
     private func expectSessionsSurvive(round: @escaping (CachePeer, _ keys: Range<Int>) async throws -> Void) async throws {
-        try await withTestCluster(3, configure: { ($0.memory, $0.eviction) = (.megabytes(8), .lru) }) { peer in
+        try await withTestCluster(
+            3,
+            configure: {
+                $0.memory = .megabytes(8)
+                $0.eviction = .lru
+            }
+        ) { peer in
             _ = (Self.sessions(peer), Self.products(peer), Self.uploads(peer))
         } _: { cluster in
-            let caller = cluster.peers[0], sessions = Self.sessions(caller)
+            let caller = cluster.peers[0]
+            let sessions = Self.sessions(caller)
             try await sessions.setMany(Dictionary(uniqueKeysWithValues: Self.sessionIDs.map { ($0, $0) }))
             for first in stride(from: 0, to: 4_000, by: 100) {
-                for peer in cluster.peers { for cache in peer.engine.caches.all { cache.tick() } }
+                for peer in cluster.peers {
+                    for cache in peer.engine.caches.all {
+                        cache.tick()
+                    }
+                }
                 try await round(caller, first..<first + 100)
             }
             for peer in cluster.peers {

@@ -13,22 +13,33 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct LateWriteTests {
     /// Sends a write whose start time is `milliseconds` from now. A negative offset is in the past.
     private func write(
-        _ content: Content, of key: Int, at owner: CachePeer, by caller: Cache<Int, String>, startOffset milliseconds: Int64,
+        _ content: Content,
+        of key: Int,
+        at owner: CachePeer,
+        by caller: Cache<Int, String>,
+        startOffset milliseconds: Int64,
         deadline: UInt32
     ) async throws -> ResponseStatus {
-        let untyped = caller.untyped, now = Int64(ClusterClock.wallMilliseconds)
+        let untyped = caller.untyped
+        let now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
         let message = untyped.message(.write(start: stamp, fence: .zero, usesNear: false), key: key.keyBytes, content: content)
         return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
     /// Sends a request that carries `timeoutMilliseconds` as its timeout. The test itself always waits up to 20 s for the response.
-    private func send(_ message: Message, from cluster: Cluster, to owner: CachePeer, timeoutMilliseconds: UInt32) async throws
+    private func send(
+        _ message: Message,
+        from cluster: Cluster,
+        to owner: CachePeer,
+        timeoutMilliseconds: UInt32
+    ) async throws
         -> ResponseStatus
     {
         let connection = try #require(cluster.directory.connection(to: owner.cluster.me))
         return try await connection.call(
-            deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000, large: message.content?.large
+            deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000,
+            large: message.content?.large
         ) {
             message.encode(id: $0, timeoutMilliseconds: timeoutMilliseconds, into: &$1)
         }.get().status
@@ -68,8 +79,9 @@ import PeerCacheTestTraits
     /// first attempt finally arrives, the owner must reject it.
     @Test(arguments: [1, 2]) func unansweredAttemptCannotUndoLaterWrite(ackedBy acks: Int) async throws {
         try await withOwner(ackedBy: acks) { owner, cache, key in
-            let untyped = cache.untyped, first = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0),
-                content = try value("v")
+            let untyped = cache.untyped
+            let first = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
+            let content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
                 let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
                 // A retry carries a stamp, called the fence, that makes the owner reject the earlier attempts. Send no deadline, so that
@@ -88,7 +100,12 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [false, true]) func writesCarryTheStartOfTheLastUnansweredAttempt(isBatch: Bool) async throws {
-        try await withRunningPeer(testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .seconds(1)) }) { peer in
+        try await withRunningPeer(
+            testConfiguration {
+                $0.identity.weight = 0
+                $0.requestTimeout = .seconds(1)
+            }
+        ) { peer in
             let requests = Lock<[(begun: Stamp, fence: Stamp)]>([])
             let ignoreFirst: ScriptedPeer.Responder = { request, _ in
                 guard [.set, .setMany, .remove].contains(request.kind) else { return false }
@@ -99,10 +116,15 @@ import PeerCacheTestTraits
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreFirst) { _, _ in
                 let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
-                if isBatch { try? await cache.setMany([1: "v", 2: "v"]) } else { try? await cache.set(1, "v") }
+                if isBatch {
+                    try? await cache.setMany([1: "v", 2: "v"])
+                } else {
+                    try? await cache.set(1, "v")
+                }
                 try await eventually("a later write is answered") { (try? await cache.remove(1)) != nil }
             }
-            let first = try #require(requests.withLock { $0.first }), later = requests.withLock { $0.dropFirst() }
+            let first = try #require(requests.withLock { $0.first })
+            let later = requests.withLock { $0.dropFirst() }
             #expect(first.fence == .zero)
             #expect(!later.isEmpty && later.allSatisfy { $0.fence >= first.begun })
         }
@@ -128,9 +150,12 @@ import PeerCacheTestTraits
     /// A request carries the start time of the call, so that time spent in the caller's own queues counts towards the deadline.
     @Test func writeRequestCarriesItsStartTime() async throws {
         try await withRunningPeer(testConfiguration { $0.identity.weight = 0 }) { peer in
-            let before = peer.cluster.clock.reading(), stamps = Lock<[Stamp]>([])
+            let before = peer.cluster.clock.reading()
+            let stamps = Lock<[Stamp]>([])
             let recordStamp: ScriptedPeer.Responder = { request, _ in
-                if request.kind == .set || request.kind == .remove { stamps.withLock { $0.append(request.stamp) } }
+                if request.kind == .set || request.kind == .remove {
+                    stamps.withLock { $0.append(request.stamp) }
+                }
                 return false
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: recordStamp) { _, _ in

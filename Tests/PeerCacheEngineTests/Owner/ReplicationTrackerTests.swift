@@ -16,7 +16,8 @@ import PeerCacheTestTraits
     @Test func writeThatOneReplicaConfirmedIsTrackedUntilTheOtherAnswers() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(30) }) { peer in
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            let stamp = Lock(Stamp.zero), progressWhenPolled = Lock<UInt64?>(nil)
+            let stamp = Lock(Stamp.zero)
+            let progressWhenPolled = Lock<UInt64?>(nil)
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
                 guard request.kind == .apply else { return false }
                 stamp.withLock { $0 = request.stamp }

@@ -17,8 +17,12 @@ import PeerCacheTestTraits
 
     private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
         peer.cache(
-            "rows", key: Int.self, value: String.self, codec: .utf8,
-            options: .init(copies: 1, nearFor: .seconds(600), throwsIfUnreachable: true))
+            "rows",
+            key: Int.self,
+            value: String.self,
+            codec: .utf8,
+            options: .init(copies: 1, nearFor: .seconds(600), throwsIfUnreachable: true)
+        )
     }
 
     /// Runs `body` while a new peer slowly fetches slots from an old peer. `body` receives both peers, and keys that the background
@@ -26,9 +30,12 @@ import PeerCacheTestTraits
     private func duringTakeover(_ body: (_ old: CachePeer, _ newcomer: CachePeer, _ keys: [Int]) async throws -> Void) async throws {
         try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { old in
             let oldRows = Self.rows(old)
-            for key in 0..<6_000 { try await oldRows.set(key, Self.value, tags: ["all"]) }
+            for key in 0..<6_000 {
+                try await oldRows.set(key, Self.value, tags: ["all"])
+            }
             let configuration = testConfiguration(seeds: [try #require(old.address)]) {
-                ($0.transferRate, $0.handOverTimeout) = (.bytes(64 << 10), .zero)
+                $0.transferRate = .bytes(64 << 10)
+                $0.handOverTimeout = .zero
             }
             let newcomer = try CachePeer(configuration: configuration)
             let rows = Self.rows(newcomer)
@@ -41,12 +48,16 @@ import PeerCacheTestTraits
         }
     }
 
-    private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 { Self.rows(peer).untyped.hash(key.keyBytes) }
+    private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 {
+        Self.rows(peer).untyped.hash(key.keyBytes)
+    }
 
     @Test func hitsDoNotWaitForTheirSlots() async throws {
         try await duringTakeover { old, newcomer, keys in
             for peer in [old, newcomer] {
-                for key in keys { try await Self.rows(peer).expect(key, Self.value) }
+                for key in keys {
+                    try await Self.rows(peer).expect(key, Self.value)
+                }
                 #expect(try await Self.rows(peer).getMany(keys).count == keys.count)
             }
             // The slots of most keys must not have been transferred yet. Allow for some exceptions. On a busy machine, a read that is
@@ -57,7 +68,8 @@ import PeerCacheTestTraits
 
     @Test func missWaitsForItsSlot() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let lowest = hash(keys[0], newcomer), routing = newcomer.cluster.table.routing
+            let lowest = hash(keys[0], newcomer)
+            let routing = newcomer.cluster.table.routing
             let missing = try #require((6_000..<99_000).first { hash($0, newcomer) > lowest && routing.isOwned(hash($0, newcomer)) })
             try await Self.rows(old).expect(missing, nil)
             #expect(newcomer.engine.replicator.isServing(hash(missing, newcomer)))
@@ -67,7 +79,9 @@ import PeerCacheTestTraits
     @Test func readsSeeWritesThatFollowAForwardedRead() async throws {
         try await duringTakeover { old, newcomer, keys in
             for peer in [old, newcomer] {
-                for key in keys + keys { try await Self.rows(peer).expect(key, Self.value) }
+                for key in keys + keys {
+                    try await Self.rows(peer).expect(key, Self.value)
+                }
             }
             try await Self.rows(newcomer).set(keys[0], "new")
             try await Self.rows(old).remove(keys[1])
@@ -79,9 +93,11 @@ import PeerCacheTestTraits
 
     @Test func largeValueWaitsForItsSlot() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).untyped, large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
+            let cache = Self.rows(old).untyped
+            let large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
             var found = try #require(cache.storedValue(cache.key(keys[0].keyBytes)))
-            (found.bytes, found.stamp) = (ByteBuffer(string: large), found.stamp.successor)
+            found.bytes = ByteBuffer(string: large)
+            found.stamp = found.stamp.successor
             cache.applyReplicated(found, as: cache.key(keys[0].keyBytes))
             try await Self.rows(old).expect(keys[0], large)
             #expect(newcomer.engine.replicator.isServing(hash(keys[0], newcomer)))
@@ -101,16 +117,21 @@ import PeerCacheTestTraits
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
         try await duringTakeover { old, newcomer, keys in
             Self.rows(newcomer).untyped.clearLocally(upTo: newcomer.cluster.makeStamp(above: .zero))
-            for key in keys { try await Self.rows(old).expect(key, nil) }
+            for key in keys {
+                try await Self.rows(old).expect(key, nil)
+            }
         }
     }
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfTheRemovalOfItsTag() async throws {
         try await duringTakeover { old, newcomer, keys in
-            let cache = Self.rows(old).untyped, clock = newcomer.cluster.makeStamp(above: .zero).clock
+            let cache = Self.rows(old).untyped
+            let clock = newcomer.cluster.makeStamp(above: .zero).clock
             let tag = cache.tagNames.hash("all")
             Self.rows(newcomer).untyped.removeLocally([TagRemovalRecord(tag: tag, clock: clock)])
-            for key in keys { try await Self.rows(old).expect(key, nil) }
+            for key in keys {
+                try await Self.rows(old).expect(key, nil)
+            }
         }
     }
 }

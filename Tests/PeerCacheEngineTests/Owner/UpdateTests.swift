@@ -25,18 +25,22 @@ import PeerCacheTestTraits
     @Test(arguments: [1, 2]) func concurrentIncrementsFromAllPeersAddUp(ackedBy: Int) async throws {
         // On a busy machine, acquiring the update lock can take a long time.
         try await withCluster(of: 3, configure: { $0.requestTimeout = .seconds(60) }) { peers in
-            let caches = counters(peers, .init(copies: 3, ackedBy: ackedBy, nearFor: .zero)),
-                placement = peers[0].snapshot().placementDigest
+            let caches = counters(peers, .init(copies: 3, ackedBy: ackedBy, nearFor: .zero))
+            let placement = peers[0].snapshot().placementDigest
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for task in 0..<12 {
                     group.addTask {
-                        for step in 0..<50 { try await caches[task % 3].update(step % 4) { $0 = ($0 ?? 0) + 1 } }
+                        for step in 0..<50 {
+                            try await caches[task % 3].update(step % 4) { $0 = ($0 ?? 0) + 1 }
+                        }
                     }
                 }
                 try await group.waitForAll()
             }
             var sum = 0
-            for key in 0..<4 { sum += try await caches[0].get(key) ?? 0 }
+            for key in 0..<4 {
+                sum += try await caches[0].get(key) ?? 0
+            }
             #expect(sum == 600, "\(placement == peers[0].snapshot().placementDigest ? "the same" : "other") members")
         }
     }
@@ -51,11 +55,14 @@ import PeerCacheTestTraits
                     #expect(try await cache.update(key) { $0 = $0 ?? "first" } == ())
                     #expect(
                         try await cache.update(key) { value in
-                            value = value ?? "second"; return value
-                        } == "first")
+                            value = value ?? "second"
+                            return value
+                        } == "first"
+                    )
                     await #expect(throws: Refused.self) {
                         try await cache.update(key) {
-                            $0 = "x"; throw Refused()
+                            $0 = "x"
+                            throw Refused()
                         }
                     }
                     let last = try await cache.update(key) { value in
@@ -71,8 +78,12 @@ import PeerCacheTestTraits
 
     @Test func interveningWriteCausesConflict() async throws {
         try await withCluster(of: 1) { peers in
-            let cache = counters(peers)[0], key = cache.untyped.key(7.keyBytes), owner = cache.untyped.owner
-            func value(_ byte: UInt8) -> Content { .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false) }
+            let cache = counters(peers)[0]
+            let key = cache.untyped.key(7.keyBytes)
+            let owner = cache.untyped.owner
+            func value(_ byte: UInt8) -> Content {
+                .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false)
+            }
             for other in [value(2), .tombstone()] {
                 try await cache.set(7, 1)
                 let versioned = try #require(await owner.readForUpdate(at: key))
@@ -90,11 +101,16 @@ import PeerCacheTestTraits
     @Test func updatePreservesExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
-            let key = try owned(by: peers[0], caches[0].untyped), hashed = caches[0].untyped.key(key.keyBytes)
-            func end() -> Tick? { hashed.withView { caches[0].untyped.storedInfo($0)?.expiry } }
+            let key = try owned(by: peers[0], caches[0].untyped)
+            let hashed = caches[0].untyped.key(key.keyBytes)
+            func end() -> Tick? {
+                hashed.withView { caches[0].untyped.storedInfo($0)?.expiry }
+            }
             try await caches[1].update(key) { $0 = 0 }
             let first = try #require(end())
-            for step in 0..<1_000 { try await caches[step % 2].update(key) { $0? += 1 } }
+            for step in 0..<1_000 {
+                try await caches[step % 2].update(key) { $0? += 1 }
+            }
             #expect(end() == first)
             #expect(try await caches[1].get(key) == 1_000)
             try await caches[1].update(key, ttl: .seconds(3_000)) { $0? += 1 }
@@ -109,8 +125,11 @@ import PeerCacheTestTraits
     @Test func touchSetsNewExpiry() async throws {
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
-            let key = try owned(by: peers[0], caches[0].untyped), hashed = caches[0].untyped.key(key.keyBytes)
-            func storedInfo() -> EntryInfo? { hashed.withView { caches[0].untyped.storedInfo($0) } }
+            let key = try owned(by: peers[0], caches[0].untyped)
+            let hashed = caches[0].untyped.key(key.keyBytes)
+            func storedInfo() -> EntryInfo? {
+                hashed.withView { caches[0].untyped.storedInfo($0) }
+            }
             for cache in caches {
                 #expect(try await cache.touch(key) == nil)
                 try await cache.set(key, 5)
@@ -132,15 +151,19 @@ import PeerCacheTestTraits
     /// Peers join and leave while others increment counters. An update that throws `.indeterminate` is applied at most once.
     @Test func incrementsSurviveHandoff() async throws {
         try await withCluster(of: 2) { peers in
-            let caches = counters(peers), isDone = Lock(false)
+            let caches = counters(peers)
+            let isDone = Lock(false)
             let counting = Task {
-                var acknowledged = 0, indeterminate = 0
+                var acknowledged = 0
+                var indeterminate = 0
                 while !isDone.withLock({ $0 }) {
                     for key in 0..<100 {
                         do {
                             try await caches[key % 2].update(key) { $0 = ($0 ?? 0) + 1 }
                             acknowledged += 1
-                        } catch let error as PeerCacheError where error.code == .indeterminate { indeterminate += 1 }
+                        } catch let error as PeerCacheError where error.code == .indeterminate {
+                            indeterminate += 1
+                        }
                     }
                 }
                 return (acknowledged, indeterminate)
@@ -160,7 +183,9 @@ import PeerCacheTestTraits
             isDone.withLock { $0 = true }
             let (acknowledged, indeterminate) = try await counting.value
             var sum = 0
-            for key in 0..<100 { sum += try await caches[0].get(key) ?? 0 }
+            for key in 0..<100 {
+                sum += try await caches[0].get(key) ?? 0
+            }
             #expect(acknowledged > 100)
             #expect(acknowledged...acknowledged + indeterminate ~= sum)
         }
@@ -171,13 +196,18 @@ import PeerCacheTestTraits
     /// Runs `body` with a peer that stores nothing and a scripted peer that owns all keys. The owner answers an update's read with
     /// `readStatus` and its write with `writeStatus`. If `writeStatus` is `nil`, the write gets no response.
     private func withOwner(
-        readStatus: ResponseStatus = .absent, writeStatus: ResponseStatus? = nil,
+        readStatus: ResponseStatus = .absent,
+        writeStatus: ResponseStatus? = nil,
         _ body: (Cache<Int, Int>, ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
-        let configuration = testConfiguration { ($0.identity.weight, $0.requestTimeout) = (0, .milliseconds(300)) }
+        let configuration = testConfiguration {
+            $0.identity.weight = 0
+            $0.requestTimeout = .milliseconds(300)
+        }
         try await withRunningPeer(configuration) { peer in
             try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .look ? readStatus : $0 == .change ? writeStatus : nil }) {
-                owner, connection in
+                owner,
+                connection in
                 try await body(counters([peer], .init(copies: 1, nearFor: .zero))[0], owner, connection)
             }
         }

@@ -23,7 +23,8 @@ import PeerCacheTestTraits
             let members = (peers.map(\.cluster.me) + [nonexistentPeer]).map { PlacementMember(id: $0) }
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
             let key = try #require(
-                (0..<1_000).first { placement.owner(of: Slot(hash: caches[0].untyped.hash($0.keyBytes))) == nonexistentPeer })
+                (0..<1_000).first { placement.owner(of: Slot(hash: caches[0].untyped.hash($0.keyBytes))) == nonexistentPeer }
+            )
             try await caches[0].set(key, "v")
             try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }
             let ids = peers.map(\.cluster.me) + [nonexistentPeer]
@@ -44,7 +45,9 @@ import PeerCacheTestTraits
     /// new owner, to avoid misses. If no new owner appears, the old owner is probably still alive, so the replicas stop serving reads.
     @Test func replicasServeReadsBrieflyAfterLosingOwner() async throws {
         try await withDisconnectedOwner { caches, key, publishPlacement in
-            for cache in caches { try await cache.expect(key, "v") }
+            for cache in caches {
+                try await cache.expect(key, "v")
+            }
             // Eventually neither the local replica nor the remote one serves the read.
             for cache in caches {
                 try await eventually("the replicas stop serving reads") {

@@ -20,11 +20,16 @@ import PeerCacheTestTraits
     /// owner's lease is still far from expiring, and still allows the owner to serve reads.
     @Test func ownerBehindRejectingFirewallAcknowledgesNothingAfterItsSuccessorHas() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
-                routing = isolated.cluster.table.routing
-            let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }, key = keys[0]
+            let isolated = cluster.peers[0]
+            let others = Array(cluster.peers[1...])
+            let rows = Self.rows(isolated)
+            let routing = isolated.cluster.table.routing
+            let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }
+            let key = keys[0]
             isolated.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
+            for peer in others {
+                peer.partition(from: [isolated.address].compactMap(\.self))
+            }
             try await eventually("the successor has acknowledged a write", seconds: 90) {
                 (try? await Self.rows(others[0]).set(key, "successor")) != nil
             }
@@ -37,28 +42,37 @@ import PeerCacheTestTraits
             _ = try await (write, update)
 
             try await cluster.heal()
-            for peer in cluster.peers { try await Self.rows(peer).expect(key, "successor") }
+            for peer in cluster.peers {
+                try await Self.rows(peer).expect(key, "successor")
+            }
         }
     }
 
     @Test(arguments: [0, 1]) func lockedWriteKeepsItsLockWhileARenewalIsLate(caller: Int) async throws {
         try await withTestCluster(5, prepare: { _ = Self.rows($0) }) { cluster in
-            let owner = cluster.peers[0], cache = Self.rows(cluster.peers[caller]).untyped, routing = owner.cluster.table.routing
+            let owner = cluster.peers[0]
+            let cache = Self.rows(cluster.peers[caller]).untyped
+            let routing = owner.cluster.table.routing
             let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
             try await Self.rows(owner).set(number, "old")
             let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
             let locked = try #require(
                 await LockedKeys.retrying {
                     try await LockedKeys([cache.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
-                })
-            for peer in cluster.peers[2...] { try await cluster.pause(peer) }
+                }
+            )
+            for peer in cluster.peers[2...] {
+                try await cluster.pause(peer)
+            }
             try await eventually("the renewal is late") { !owner.engine.replicator.lease.allowsWrites }
             let generation = owner.engine.replicator.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
             try await ClusterClock.sleep(for: .milliseconds(100))
             #expect(Self.rows(owner).untyped.knownStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
             try await withThrowingTaskGroup { group in
-                for peer in cluster.peers[2...] { group.addTask { try await cluster.resume(peer) } }
+                for peer in cluster.peers[2...] {
+                    group.addTask { try await cluster.resume(peer) }
+                }
                 try await group.waitForAll()
             }
             // On a busy machine the owner may lose its lease while the write waits for the renewal. The write is then allowed to fail.
@@ -68,14 +82,20 @@ import PeerCacheTestTraits
 
     @Test func olderValuesAreRemovedWhenPartitionEnds() async throws {
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), rows = Self.rows(isolated),
-                routing = isolated.cluster.table.routing
+            let isolated = cluster.peers[0]
+            let others = Array(cluster.peers[1...])
+            let rows = Self.rows(isolated)
+            let routing = isolated.cluster.table.routing
             let keys = Array((0...).lazy.filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }.prefix(3))
-            for key in keys { try await rows.set(key, "old") }
+            for key in keys {
+                try await rows.set(key, "old")
+            }
             try await eventually("the replicas have the values") { isolated.snapshot().journalEntries == 0 }
 
             isolated.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
+            for peer in others {
+                peer.partition(from: [isolated.address].compactMap(\.self))
+            }
             try await eventually("the connections are closed") {
                 others.allSatisfy { isolated.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
@@ -105,12 +125,15 @@ import PeerCacheTestTraits
             }
         }
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = caches($0) }) { cluster in
-            let minority = cluster.peers[...1], majority = cluster.peers[2...], owner = cluster.peers[0]
+            let minority = cluster.peers[...1]
+            let majority = cluster.peers[2...]
+            let owner = cluster.peers[0]
             let keys = try caches(owner).map { cache in
                 try #require(
                     (0..<10_000).first {
                         owner.cluster.table.routing.replicas(cache.untyped.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
-                    })
+                    }
+                )
             }
             for (cache, key) in zip(caches(owner), keys) {
                 try await cache.set(key, "old")
@@ -121,8 +144,12 @@ import PeerCacheTestTraits
                 }
             }
 
-            for peer in minority { peer.partition(from: majority.compactMap(\.address)) }
-            for peer in majority { peer.partition(from: minority.compactMap(\.address)) }
+            for peer in minority {
+                peer.partition(from: majority.compactMap(\.address))
+            }
+            for peer in majority {
+                peer.partition(from: minority.compactMap(\.address))
+            }
             try await eventually("the connections are closed") {
                 majority.allSatisfy { owner.cluster.directory.connection(to: $0.cluster.me) == nil }
             }
@@ -147,15 +174,21 @@ import PeerCacheTestTraits
     /// majority would never see it.
     @Test func replayStaysPendingWhileTheCallerHasNoLease() async throws {
         try await withTestCluster(5, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = Self.rows($0) }) { cluster in
-            let caller = cluster.peers[0], owner = cluster.peers[1], others = cluster.peers[2...]
-            let engine = caller.engine, cache = Self.rows(caller).untyped
+            let caller = cluster.peers[0]
+            let owner = cluster.peers[1]
+            let others = cluster.peers[2...]
+            let engine = caller.engine
+            let cache = Self.rows(caller).untyped
             let number = try #require((0..<1_000).first { engine.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
             caller.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [caller.address].compactMap(\.self)) }
+            for peer in others {
+                peer.partition(from: [caller.address].compactMap(\.self))
+            }
             try await eventually("the caller's lease has lapsed") { !engine.replicator.lease.isHeld }
 
             engine.pendingRemovals.enqueue(
-                .older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.makeStamp(above: .zero)))
+                .older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.makeStamp(above: .zero))
+            )
             #expect(await !engine.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()
             try await eventually("the replay is confirmed") { engine.pendingRemovals.isIdle }

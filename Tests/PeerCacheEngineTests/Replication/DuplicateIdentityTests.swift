@@ -13,7 +13,9 @@ import PeerCacheTestTraits
     static let id = PeerID(high: 7, low: 8)
 
     private struct Duplicates {
-        let third: CachePeer, first: CachePeer, second: CachePeer
+        let third: CachePeer
+        let first: CachePeer
+        let second: CachePeer
         /// The events of the second peer.
         let events: AsyncStream<PeerEvent>
     }
@@ -39,7 +41,9 @@ import PeerCacheTestTraits
 
     @Test(arguments: [true, false]) func laterPeerGeneratesNewID(dialsFirst: Bool) async throws {
         try await withDuplicates(dialsFirst: dialsFirst) { duplicates in
-            let third = duplicates.third, first = duplicates.first, second = duplicates.second
+            let third = duplicates.third
+            let first = duplicates.first
+            let second = duplicates.second
             let peers = [third, first, second]
             let options = CacheOptions(nearFor: .zero)
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }

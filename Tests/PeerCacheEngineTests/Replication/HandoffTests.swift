@@ -16,10 +16,12 @@ import PeerCacheTestTraits
     /// Counts the loader calls on all peers.
     private final class Loads: Sendable {
         let count = Lock(0)
+
         func load(_ key: Int) -> String {
             count.withLock { $0 += 1 }
             return "loaded \(key)"
         }
+
         var value: Int { count.withLock { $0 } }
     }
 
@@ -29,7 +31,10 @@ import PeerCacheTestTraits
 
     /// Adds a peer to the cluster, runs `body`, and then stops the peer gracefully.
     private func withAdditionalPeer(
-        _ seed: CachePeer, _ loads: Loads, copies: Int = 2, configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
+        _ seed: CachePeer,
+        _ loads: Loads,
+        copies: Int = 2,
+        configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
         _ body: (CachePeer, Cache<Int, String>) async throws -> Void
     ) async throws {
         let peer = try CachePeer(configuration: testConfiguration(seeds: [try #require(seed.address)], configure))
@@ -38,12 +43,16 @@ import PeerCacheTestTraits
     }
 
     private func fill(_ cache: Cache<Int, String>) async throws {
-        for key in 0..<Self.keys { try await cache.set(key, "set \(key)") }
+        for key in 0..<Self.keys {
+            try await cache.set(key, "set \(key)")
+        }
     }
 
     private func expectAll(_ cache: Cache<Int, String>, _ loads: Loads) async throws {
         var missing: [Int] = []
-        for key in 0..<Self.keys where try await cache.get(key) != "set \(key)" { missing.append(key) }
+        for key in 0..<Self.keys where try await cache.get(key) != "set \(key)" {
+            missing.append(key)
+        }
         #expect(missing.count == 0, "of \(Self.keys) keys, the first missing ones are \(missing.prefix(5))")
         #expect(loads.value == 0)
     }
@@ -52,11 +61,16 @@ import PeerCacheTestTraits
     /// valid cache by mistake.
     @Test func invalidCacheDoesNotDropEntriesOfOtherCaches() async throws {
         let keys = 400
-        func entries(_ peers: [CachePeer]) -> [Int] { peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 } }
+        func entries(_ peers: [CachePeer]) -> [Int] {
+            peers.map { $0.snapshot().caches["strict"]?.entries ?? 0 }
+        }
         func add(to peer: CachePeer) -> Cache<Int, String> {
             defer { _ = peer.cache("fast", key: Int.self, value: String.self, options: .init(copies: 1)) { _ in nil } }
             return peer.cache(
-                "strict", key: Int.self, value: String.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2)
+                "strict",
+                key: Int.self,
+                value: String.self,
+                options: .init(copies: 3, readFrom: 2, ackedBy: 2)
             ) { _ in nil }
         }
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
@@ -67,7 +81,9 @@ import PeerCacheTestTraits
                 #expect(peer.snapshot().caches["bad"] == nil)
             }
             try await eventually("all peers are voting") { peers.allSatisfy { $0.readiness.isReady } }
-            for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
+            for key in 0..<keys {
+                try await caches[0].set(key, "set \(key)")
+            }
             try await eventually("every key has three replicas") { entries(peers) == [keys, keys, keys] }
             let fourth = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]) { $0.minimumPeers = 2 })
             _ = add(to: fourth)
@@ -87,16 +103,23 @@ import PeerCacheTestTraits
     ///
     /// When the fourth peer leaves, the entries of "c" return to the older peer. The raised watermarks must not reject those entries.
     @Test func watermarksOfOtherCachesDoNotRejectReturningEntries() async throws {
-        let loads = Loads(), keys = 400
+        let loads = Loads()
+        let keys = 400
         try await withCluster(of: 3) { peers in
             let caches = peers.map { cache($0, loads, copies: 1) }
-            for peer in peers { _ = cache(peer, loads, copies: 3, name: "many") }
-            for key in 0..<keys { try await caches[0].set(key, "set \(key)") }
+            for peer in peers {
+                _ = cache(peer, loads, copies: 3, name: "many")
+            }
+            for key in 0..<keys {
+                try await caches[0].set(key, "set \(key)")
+            }
             func raiseWatermarks(_ peers: [CachePeer]) {
                 for peer in peers {
                     let stamp = peer.cluster.makeStamp(above: .zero)
                     for slot in Slot.all {
-                        for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) }
+                        for bucket in BucketIndex.all(of: slot) {
+                            peer.engine.store.raiseWatermark(of: bucket, to: stamp)
+                        }
                     }
                 }
             }
@@ -115,7 +138,9 @@ import PeerCacheTestTraits
             try await eventually("three members are ready") {
                 peers.allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
             }
-            for key in 0..<keys { try await caches[0].expect(key, "set \(key)") }
+            for key in 0..<keys {
+                try await caches[0].expect(key, "set \(key)")
+            }
             #expect(loads.value == 0)
         }
     }
@@ -160,7 +185,9 @@ import PeerCacheTestTraits
             // The transfer is slow enough that most entries have not arrived when they are read.
             try await withAdditionalPeer(peers[0], loads, configure: { $0.transferRate = .bytes(64 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
-                for key in stride(from: 0, to: Self.keys, by: 3) { try await cache.expect(key, "set \(key)") }
+                for key in stride(from: 0, to: Self.keys, by: 3) {
+                    try await cache.expect(key, "set \(key)")
+                }
                 #expect(loads.value == 0)
                 #expect(third.cluster.counters.value(.warmHits) > 0)
             }
@@ -174,7 +201,8 @@ import PeerCacheTestTraits
         // Slow down the transfer, so that most reads happen before the key has moved to the second peer.
         let slowly: @Sendable (inout CachePeerConfiguration) -> Void = { $0.transferRate = .bytes(64 << 10) }
         try await withCluster(of: 1, configure: slowly) { peers in
-            let first = peers[0], caches = (cache(first, loads, copies: copies), silent: cacheWithoutLoader(first, copies: copies))
+            let first = peers[0]
+            let caches = (cache(first, loads, copies: copies), silent: cacheWithoutLoader(first, copies: copies))
             try await fill(caches.0)
             try await fill(caches.silent)
             let second = try CachePeer(configuration: testConfiguration(seeds: [try #require(first.address)], slowly))
@@ -183,7 +211,9 @@ import PeerCacheTestTraits
                 try await eventually("two members") { [first, second].allSatisfy { $0.snapshot().memberCount == 2 } }
                 #expect(second.snapshot().slotsUnsettled > 0, "the test needs a transfer in progress")
                 for key in stride(from: 0, to: Self.keys, by: 3) {
-                    for cache in [caches.0, caches.silent, others.0, others.silent] { try await cache.expect(key, "set \(key)") }
+                    for cache in [caches.0, caches.silent, others.0, others.silent] {
+                        try await cache.expect(key, "set \(key)")
+                    }
                 }
                 #expect(loads.value == 0)
             }
@@ -202,28 +232,38 @@ import PeerCacheTestTraits
             let caches = peers.map { cache($0, loads, copies: 1) }
             if isVoting {
                 let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
-                for peer in peers { _ = peer.cache("strict", key: Int.self, value: String.self, options: options) }
+                for peer in peers {
+                    _ = peer.cache("strict", key: Int.self, value: String.self, options: options)
+                }
                 try await eventually("all peers are voting") { peers.allSatisfy { $0.snapshot().slotsSilent == 0 } }
                 #expect(Slot.all.allSatisfy { peers[0].engine.store.isStored($0) && peers[1].engine.store.isStored($0) })
             }
             var unknown = 0
             for key in 0..<50 {
-                let bytes = key.keyBytes, untyped = caches[0].untyped, hash = untyped.hash(bytes)
+                let bytes = key.keyBytes
+                let untyped = caches[0].untyped
+                let hash = untyped.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
                 // The peer may need a moment to release the slot. It may still have the slot, because the peers kept two replicas of every
                 // slot until this cache was registered with `copies: 1`.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
                     switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
-                    case .unknown: !isOwnedByOther
-                    case .absent: isOwnedByOther
-                    case .found, .refused: false
+                    case .unknown:
+                        !isOwnedByOther
+                    case .absent:
+                        isOwnedByOther
+                    case .found, .refused:
+                        false
                     }
                 }
-                if !isOwnedByOther { unknown += 1 }
+                if !isOwnedByOther {
+                    unknown += 1
+                }
                 // The peer must also refuse to transfer the slot. If it sent an empty batch, the receiver would conclude that the slot is
                 // empty, and the slot's keys would be lost.
                 let canTransfer = { () async -> Bool in
-                    let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0), digest = peers[0].cluster.table.routing.digest
+                    let pull = PullRequest(slots: [Slot(hash: hash)], bucket: 0)
+                    let digest = peers[0].cluster.table.routing.digest
                     return await peers[0].engine.replicator.send(.pull(pull, since: 0, placement: digest), of: peers[1].cluster.me, call: 0)
                         != .noCopy
                 }
@@ -245,10 +285,16 @@ import PeerCacheTestTraits
             try await fill(caches[0])
             try await withAdditionalPeer(peers[0], loads, configure: { $0.transferRate = .bytes(256 << 10) }) { third, cache in
                 try await eventually("three members") { ([third] + peers).allSatisfy { $0.snapshot().memberCount == 3 } }
-                for key in 0..<100 { try await cache.remove(key) }
+                for key in 0..<100 {
+                    try await cache.remove(key)
+                }
                 try await eventually("the new peer is ready") { third.readiness.isReady }
-                for key in 0..<100 { try await cache.expect(key, "loaded \(key)") }
-                for key in 100..<Self.keys { try await cache.expect(key, "set \(key)") }
+                for key in 0..<100 {
+                    try await cache.expect(key, "loaded \(key)")
+                }
+                for key in 100..<Self.keys {
+                    try await cache.expect(key, "set \(key)")
+                }
                 #expect(loads.value == 100)
             }
         }
@@ -262,10 +308,13 @@ import PeerCacheTestTraits
             try await fill(caches[0])
             try await eventually("both peers store all keys") { peers.allSatisfy { $0.snapshot().entries >= Self.keys } }
             // Write directly to the owner's store, so that the replica misses these writes.
-            let engine = peers[0].engine, untyped = caches[0].untyped, pulled = peers[1].cluster.counters.value(.bytesPulled)
+            let engine = peers[0].engine
+            let untyped = caches[0].untyped
+            let pulled = peers[1].cluster.counters.value(.bytesPulled)
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
-                let bytes = key.keyBytes, hash = untyped.hash(bytes)
+                let bytes = key.keyBytes
+                let hash = untyped.hash(bytes)
                 guard engine.cluster.routing.isOwned(hash) else { continue }
                 let content: Content =
                     changed.count.isMultiple(of: 2) ? .tombstone() : .value(.init(string: "new \(key)"), ttl: nil, isFill: false)
@@ -293,7 +342,8 @@ import PeerCacheTestTraits
             try await fill(ones[0])
             try await fill(twos[1])
             let third = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
-            let (one, two) = (cache(third, loads, copies: 1, name: "one"), cache(third, loads, copies: 2, name: "two"))
+            let one = cache(third, loads, copies: 1, name: "one")
+            let two = cache(third, loads, copies: 2, name: "two")
             try await withGracefulShutdown(third) {
                 try await eventually("three members are ready") {
                     ([third] + peers).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 3 }
@@ -313,13 +363,17 @@ import PeerCacheTestTraits
         let long = String(repeating: "x", count: 400_000)
         try await withCluster(of: 1) { peers in
             let cache = cache(peers[0], loads, copies: 1)
-            for key in 0..<20 { try await cache.set(key, long + "\(key)") }
+            for key in 0..<20 {
+                try await cache.set(key, long + "\(key)")
+            }
             try await withAdditionalPeer(peers[0], loads, copies: 1) { second, copy in
                 try await eventually("the second peer has joined and is ready") {
                     second.readiness.isReady && second.snapshot().memberCount == 2
                 }
                 #expect(second.snapshot().entries > 0)
-                for key in 0..<20 { try await copy.expect(key, long + "\(key)") }
+                for key in 0..<20 {
+                    try await copy.expect(key, long + "\(key)")
+                }
                 #expect(loads.value == 0)
             }
         }

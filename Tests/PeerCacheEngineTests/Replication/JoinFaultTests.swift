@@ -40,7 +40,8 @@ import PeerCacheTestTraits
     /// Returns keys of the expiring cache that fall into the same buckets as the sessions. Keys in the same bucket share an eviction
     /// watermark.
     private func collidingKeys(at peer: CachePeer) -> [Int] {
-        let sessions = Self.sessions(peer).untyped, expiring = Self.expiring(peer).untyped
+        let sessions = Self.sessions(peer).untyped
+        let expiring = Self.expiring(peer).untyped
         let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.hash($0.keyBytes)) })
         return Array((0...).lazy.filter { buckets.contains(BucketIndex(hash: expiring.hash($0.keyBytes))) }.prefix(100))
     }
@@ -71,8 +72,16 @@ import PeerCacheTestTraits
             // caches.
             _ = peer.cache("strict", key: Int.self, value: Int.self, options: .init(copies: 3, readFrom: 2, ackedBy: 2))
         }
-        try await withTestCluster(3, configure: { ($0.minimumPeers, $0.failureDetection) = (1, .standard) }, prepare: register) { cluster in
-            let first = cluster.peers[0], keys = collidingKeys(at: first)
+        try await withTestCluster(
+            3,
+            configure: {
+                $0.minimumPeers = 1
+                $0.failureDetection = .standard
+            },
+            prepare: register
+        ) { cluster in
+            let first = cluster.peers[0]
+            let keys = collidingKeys(at: first)
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             try await writeAndExpire(keys, in: cluster)
             let bucket = BucketIndex(hash: Self.expiring(first).untyped.hash(keys[0].keyBytes))
@@ -89,15 +98,19 @@ import PeerCacheTestTraits
 
     @Test func expiryInAnotherCacheDuringTransferLosesNoSession() async throws {
         try await withTestCluster(2) {
-            ($0.transferRate, $0.failureDetection) = (.bytes(65_536), .standard)
+            $0.transferRate = .bytes(65_536)
+            $0.failureDetection = .standard
         } prepare: {
             _ = (Self.sessions($0), Self.expiring($0), $0.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3)))
         } _: { cluster in
-            let first = cluster.peers[0], keys = collidingKeys(at: first)
+            let first = cluster.peers[0]
+            let keys = collidingKeys(at: first)
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             // These values make the transfer last for several seconds.
             let ballast = first.cache("ballast", key: Int.self, value: [UInt8].self, options: .init(copies: 3))
-            for key in 0..<256 { try await ballast.set(key, Array(repeating: 0, count: 1_024)) }
+            for key in 0..<256 {
+                try await ballast.set(key, Array(repeating: 0, count: 1_024))
+            }
 
             async let joined = cluster.join()
             try await eventually("the new peer is a member") { cluster.peers.allSatisfy { $0.snapshot().memberCount == 3 } }
@@ -116,7 +129,11 @@ import PeerCacheTestTraits
         await withTaskGroup(of: (key: Int, result: Result<Int, any Error>).self) { group in
             for key in keys {
                 group.addTask {
-                    do { return (key, .success(try await increment(key, at: peer))) } catch { return (key, .failure(error)) }
+                    do {
+                        return (key, .success(try await increment(key, at: peer)))
+                    } catch {
+                        return (key, .failure(error))
+                    }
                 }
             }
             return await group.reduce(into: []) { $0.append($1) }
@@ -125,12 +142,15 @@ import PeerCacheTestTraits
 
     @Test func joinWhileOwnerIsStalledLosesNoIncrement() async throws {
         try await withTestCluster(3) {
-            ($0.requestTimeout, $0.failureDetection) = (.seconds(1), .standard)
+            $0.requestTimeout = .seconds(1)
+            $0.failureDetection = .standard
         } prepare: {
             _ = Self.sessions($0)
         } _: { cluster in
-            let (owner, other) = (cluster.peers[0], cluster.peers[1]), cache = Self.sessions(owner).untyped,
-                routing = owner.cluster.table.routing
+            let owner = cluster.peers[0]
+            let other = cluster.peers[1]
+            let cache = Self.sessions(owner).untyped
+            let routing = owner.cluster.table.routing
             let candidates = Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(100))
             try await Self.sessions(other).setMany(Self.entries(candidates, 0))
             try await cluster.pause(owner)
@@ -155,11 +175,16 @@ import PeerCacheTestTraits
             _ = try await joined
 
             for key in keys {
-                var results: [Int] = [], indeterminate = 0
+                var results: [Int] = []
+                var indeterminate = 0
                 for outcome in outcomes where outcome.key == key {
-                    do { results.append(try outcome.result.get()) } catch let error as PeerCacheError {
+                    do {
+                        results.append(try outcome.result.get())
+                    } catch let error as PeerCacheError {
                         #expect([.peerUnreachable, .indeterminate].contains(error.code))
-                        if error.code == .indeterminate { indeterminate += 1 }
+                        if error.code == .indeterminate {
+                            indeterminate += 1
+                        }
                     }
                 }
                 let count = try await Self.increment(key, at: other)
@@ -179,22 +204,35 @@ import PeerCacheTestTraits
         let addresses = Lock<[String]?>(nil)
         private let fails: Bool
 
-        init(fails: Bool) { self.fails = fails }
+        init(fails: Bool) {
+            self.fails = fails
+        }
 
         func peers() async throws -> [String] {
-            if let known = addresses.withLock(\.self) { return known }
-            if fails { throw Unavailable() }
+            if let known = addresses.withLock(\.self) {
+                return known
+            }
+            if fails {
+                throw Unavailable()
+            }
             return []
         }
     }
 
     /// Runs `body` with a new peer that has not found the cluster. `body` calls its second argument to let the peer join.
     private func withStartingPeer(
-        joining cluster: [CachePeer], discoveryFails: Bool, prepare: (CachePeer) -> Void,
+        joining cluster: [CachePeer],
+        discoveryFails: Bool,
+        prepare: (CachePeer) -> Void,
         _ body: (CachePeer, () async throws -> Void) async throws -> Void
     ) async throws {
         let discovery = LateDiscovery(fails: discoveryFails)
-        let peer = try CachePeer(configuration: testConfiguration { ($0.discovery, $0.requestTimeout) = (.custom(discovery), .seconds(1)) })
+        let peer = try CachePeer(
+            configuration: testConfiguration {
+                $0.discovery = .custom(discovery)
+                $0.requestTimeout = .seconds(1)
+            }
+        )
         prepare(peer)
         try await withGracefulShutdown(peer) {
             try await eventually("the new peer has started") { discoveryFails ? peer.address != nil : peer.readiness.isReady }
@@ -228,9 +266,16 @@ import PeerCacheTestTraits
             peer.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in "new" }
         }
         try await withCluster(of: 2) { peers in
-            let established = peers.map(rows)[0], byKey = Array(0..<30), byTag = Array(30..<60), untouched = Array(60..<90)
-            for key in byKey + untouched { try await established.set(key, "old") }
-            for key in byTag { try await established.set(key, "old", tags: ["changed"]) }
+            let established = peers.map(rows)[0]
+            let byKey = Array(0..<30)
+            let byTag = Array(30..<60)
+            let untouched = Array(60..<90)
+            for key in byKey + untouched {
+                try await established.set(key, "old")
+            }
+            for key in byTag {
+                try await established.set(key, "old", tags: ["changed"])
+            }
             try await withStartingPeer(joining: peers, discoveryFails: discoveryFails, prepare: { _ = rows($0) }) { starting, join in
                 await rows(starting).invalidate(byKey[0])
                 await rows(starting).invalidate(Array(byKey.dropFirst()))

@@ -15,25 +15,32 @@ import PeerCacheTestTraits
         var writes: Int { state.withLock { $0.writes } }
         var errors: [String] { state.withLock { $0.errors } }
 
-        func end() { state.withLock { $0.isOver = true } }
+        func end() {
+            state.withLock { $0.isOver = true }
+        }
 
         /// - Parameter isIdempotent: If `false`, `.indeterminate` is not a failure, because a write that was in flight cannot be retried
         ///   safely.
         func record(isIdempotent: Bool = true, _ write: () async throws -> Void) async {
             var text: String?
-            do { try await write() } catch let error as PeerCacheError where !isIdempotent && error.code == .indeterminate {} catch {
+            do {
+                try await write()
+            } catch let error as PeerCacheError where !isIdempotent && error.code == .indeterminate {} catch {
                 text = "\(error)"
             }
             state.withLock { state in
                 state.writes += 1
-                if let text { state.errors.append(text) }
+                if let text {
+                    state.errors.append(text)
+                }
             }
         }
     }
 
     @Test func writesWaitForTheSuccessor() async throws {
         try await withTestCluster(3, configure: { $0.requestTimeout = .seconds(20) }) { cluster in
-            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }, outcome = Outcome()
+            let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
+            let outcome = Outcome()
             try await cluster.settle()
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for writer in 0..<8 {

@@ -12,7 +12,8 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct PlacementUpdaterTests {
     /// Views can arrive out of order, because startup and the stream of membership changes deliver them on different threads.
     @Test func olderViewNeverReplacesNewerView() throws {
-        let peer = try CachePeer(configuration: testConfiguration()), updater = peer.engine.updater
+        let peer = try CachePeer(configuration: testConfiguration())
+        let updater = peer.engine.updater
         let me = MemberRecord(id: peer.cluster.me, address: PeerAddress(host: "127.0.0.1", port: 1))
         var machine = try GossipMachine(GossipConfiguration(), me: me, seed: 1)
         var effects: [GossipMachine.Effect] = []
@@ -23,7 +24,9 @@ import PeerCacheTestTraits
         let newer = machine.snapshot()
         #expect(older.version < newer.version && newer.placed.count == 2)
         #expect(updater.update(view: newer))
-        for view in [older, newer] { #expect(!updater.update(view: view)) }
+        for view in [older, newer] {
+            #expect(!updater.update(view: view))
+        }
         #expect(peer.cluster.table.routing.view?.version == newer.version)
         #expect(peer.cluster.table.routing.digest == newer.digest)
     }

@@ -20,10 +20,13 @@ import PeerCacheTestTraits
         return peer.cache("sessions", key: Int.self, value: Int.self, options: options)
     }
 
-    private static func rows(_ peer: CachePeer) -> Cache<Int, String> { peer.cache("rows", key: Int.self, value: String.self) }
+    private static func rows(_ peer: CachePeer) -> Cache<Int, String> {
+        peer.cache("rows", key: Int.self, value: String.self)
+    }
 
     private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
-        let cache = Self.sessions(peer).untyped, routing = peer.cluster.table.routing
+        let cache = Self.sessions(peer).untyped
+        let routing = peer.cluster.table.routing
         return Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(count))
     }
 
@@ -48,7 +51,9 @@ import PeerCacheTestTraits
     private func raiseWatermarks(at peer: CachePeer) {
         let stamp = peer.cluster.makeStamp(above: .zero)
         for slot in Slot.all {
-            for bucket in BucketIndex.all(of: slot) { peer.engine.store.raiseWatermark(of: bucket, to: stamp) { _ in .zero } }
+            for bucket in BucketIndex.all(of: slot) {
+                peer.engine.store.raiseWatermark(of: bucket, to: stamp) { _ in .zero }
+            }
         }
     }
 
@@ -82,15 +87,22 @@ import PeerCacheTestTraits
 
     @Test func pausedOwnerCannotUndoWritesOfItsSuccessor() async throws {
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
-            let (owner, other) = (cluster.peers[0], cluster.peers[1]), keys = keys(10, ownedBy: owner)
-            let (counters, loggedOut) = (keys.prefix(5), keys.suffix(5))
+            let owner = cluster.peers[0]
+            let other = cluster.peers[1]
+            let keys = keys(10, ownedBy: owner)
+            let counters = keys.prefix(5)
+            let loggedOut = keys.suffix(5)
             try await set(keys, to: 5, at: other)
             try await cluster.pause(owner)
             try await cluster.settle()
             try await eventually("the owner is declared dead", seconds: 60) { !other.membersPresent.ids.contains(owner.id) }
             try await cluster.settle()
-            for key in counters { try await increment(key, at: other) }
-            for key in loggedOut { try await Self.sessions(other).remove(key) }
+            for key in counters {
+                try await increment(key, at: other)
+            }
+            for key in loggedOut {
+                try await Self.sessions(other).remove(key)
+            }
 
             // Only the former owner's event loop is paused, so these calls still run on that peer. They must fail, because the peer's
             // values are stale.
@@ -125,13 +137,19 @@ import PeerCacheTestTraits
 
     @Test func clusterKeepsItsValuesWhenPeerThatStartedAloneJoins() async throws {
         try await withCluster(of: 2) { peers in
-            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
+            for peer in peers {
+                _ = (Self.sessions(peer), Self.rows(peer))
+            }
             try await set(0..<40, to: 5, at: peers[0])
             let addresses = Addresses()
             try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
                 try await waitUntilSettled([newcomer])
-                for key in 0..<20 { #expect(try await increment(key, at: newcomer) == 1) }
-                for key in 20..<40 { try await Self.sessions(newcomer).remove(key) }
+                for key in 0..<20 {
+                    #expect(try await increment(key, at: newcomer) == 1)
+                }
+                for key in 20..<40 {
+                    try await Self.sessions(newcomer).remove(key)
+                }
                 try await set(40..<60, to: 7, at: newcomer)
 
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
@@ -146,12 +164,16 @@ import PeerCacheTestTraits
     @Test func newcomersThatFindEachOtherKeepSearching() async throws {
         final class SlowDiscovery: PeerDiscovery {
             let answer = Lock<[String]?>(nil)
+
             func peers() async throws -> [String] {
-                while answer.withLock({ $0 == nil }) { try await ClusterClock.sleep(for: .milliseconds(10)) }
+                while answer.withLock({ $0 == nil }) {
+                    try await ClusterClock.sleep(for: .milliseconds(10))
+                }
                 return answer.withLock { $0 ?? [] }
             }
         }
-        let discovery = SlowDiscovery(), started = ClusterClock.monotonicNanoseconds
+        let discovery = SlowDiscovery()
+        let started = ClusterClock.monotonicNanoseconds
         try await withRunningPeer(testConfiguration { $0.discovery = .custom(discovery) }) { first in
             let seeds = [first.address].compactMap(\.self)
             try await start(testConfiguration { $0.discovery = .peers(seeds) }) { second in
@@ -161,7 +183,8 @@ import PeerCacheTestTraits
                 // The first peer must still be waiting for discovery, unless the machine is so busy that discovery has timed out.
                 #expect(
                     !first.cluster.lifecycle.hasJoined
-                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchTimeout)
+                        || Duration.nanoseconds(ClusterClock.monotonicNanoseconds - started) >= GossipConfiguration().searchTimeout
+                )
                 discovery.answer.withLock { $0 = seeds }
                 try await eventually("the first peer serves") { first.cluster.lifecycle.hasJoined }
             }
@@ -175,12 +198,19 @@ import PeerCacheTestTraits
             peer.cache("versioned", key: Int.self, value: String.self, codec: .utf8.versioned { _ in 1 }, options: .init(nearFor: .zero))
         }
         try await withCluster(of: 2) { peers in
-            let caches = peers.map(versioned), addresses = Addresses()
-            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
-            for key in 0..<80 { try await caches[0].set(key, "old") }
+            let caches = peers.map(versioned)
+            let addresses = Addresses()
+            for peer in peers {
+                _ = (Self.sessions(peer), Self.rows(peer))
+            }
+            for key in 0..<80 {
+                try await caches[0].set(key, "old")
+            }
             try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
                 try await waitUntilSettled([newcomer])
-                for key in 0..<40 { await versioned(newcomer).invalidate(key) }
+                for key in 0..<40 {
+                    await versioned(newcomer).invalidate(key)
+                }
                 try await eventually("the invalidations are confirmed") { newcomer.engine.pendingRemovals.isIdle }
 
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
@@ -198,12 +228,20 @@ import PeerCacheTestTraits
             peer.cache("versioned", key: Int.self, value: UInt64.self, codec: .json.versioned { $0 }, options: .init(nearFor: .zero))
         }
         try await withCluster(of: 2) { peers in
-            let caches = peers.map(versioned), addresses = Addresses(), keys = Array(0..<40)
-            for peer in peers { _ = (Self.sessions(peer), Self.rows(peer)) }
-            for key in keys { try await caches[0].set(key, 20) }
+            let caches = peers.map(versioned)
+            let addresses = Addresses()
+            let keys = Array(0..<40)
+            for peer in peers {
+                _ = (Self.sessions(peer), Self.rows(peer))
+            }
+            for key in keys {
+                try await caches[0].set(key, 20)
+            }
             try await start(testConfiguration { $0.discovery = .custom(addresses) }) { newcomer in
                 try await waitUntilSettled([newcomer])
-                for key in keys { try await versioned(newcomer).set(key, UInt64(key)) }
+                for key in keys {
+                    try await versioned(newcomer).set(key, UInt64(key))
+                }
 
                 addresses.known.withLock { $0 = peers.compactMap(\.address) }
                 try await waitUntilSettled(peers + [newcomer])
@@ -221,11 +259,15 @@ import PeerCacheTestTraits
         try await withTestCluster(3, configure: { $0.isolationTimeout = .seconds(600) }, prepare: { _ = (Self.sessions($0), loading($0)) })
         {
             cluster in
-            let isolated = cluster.peers[0], others = Array(cluster.peers[1...]), key = keys(1, ownedBy: isolated)[0]
+            let isolated = cluster.peers[0]
+            let others = Array(cluster.peers[1...])
+            let key = keys(1, ownedBy: isolated)[0]
             try await set([key], to: 5, at: others[0])
             try await loading(others[0]).expect(0, 1)
             isolated.partition(from: others.compactMap(\.address))
-            for peer in others { peer.partition(from: [isolated.address].compactMap(\.self)) }
+            for peer in others {
+                peer.partition(from: [isolated.address].compactMap(\.self))
+            }
             try await eventually("each side has declared the other dead", seconds: 90) { isolated.membersPresent.ids.count == 1 }
             try await waitUntilSettled(others)
             #expect(try await increment(key, at: others[0]) == 6)
@@ -246,16 +288,19 @@ import PeerCacheTestTraits
 
     @Test func writeOnlyOnThirdReplicaSurvivesOwnerCrash() async throws {
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
-            let peers = cluster.peers, keys = keys(20, ownedBy: peers[0])
+            let peers = cluster.peers
+            let keys = keys(20, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[1])
             // Simulate a write that is only partly replicated when the owner crashes. The third replica has the write, but the owner's
             // successor does not.
             for key in keys {
                 let third = peers[0].cluster.table.routing.replicas(Self.sessions(peers[0]).untyped.hash(key.keyBytes), copies: 3)[2]
-                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped, hashed = cache.key(key.keyBytes)
+                let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped
+                let hashed = cache.key(key.keyBytes)
                 try await eventually("the replica has the first write") { cache.storedValue(hashed) != nil }
                 var newer = try #require(cache.storedValue(hashed))
-                (newer.bytes, newer.stamp) = (ByteBuffer(string: "2"), peers[0].cluster.makeStamp(above: newer.stamp))
+                newer.bytes = ByteBuffer(string: "2")
+                newer.stamp = peers[0].cluster.makeStamp(above: newer.stamp)
                 #expect(cache.applyReplicated(newer, as: hashed))
             }
             try await cluster.kill(peers[0])
@@ -265,7 +310,8 @@ import PeerCacheTestTraits
 
     @Test func gracefulStopHandsOffSessionsThatReplicasHaveEvicted() async throws {
         try await withTestCluster(3, prepare: { _ = Self.sessions($0) }) { cluster in
-            let peers = cluster.peers, keys = keys(50, ownedBy: peers[0])
+            let peers = cluster.peers
+            let keys = keys(50, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[0])
             for cache in peers[1...].map({ Self.sessions($0).untyped }) {
                 for key in keys.map({ cache.key($0.keyBytes) }) {
@@ -284,21 +330,29 @@ import PeerCacheTestTraits
             peer.cache("large", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero, throwsIfUnreachable: true))
         }
         try await withRunningPeer(testConfiguration()) { owner in
-            let keys = 0..<24, value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
+            let keys = 0..<24
+            let value = String(repeating: "v", count: WireLimits.chunkBytes + 1)
             let seeds = [owner.address].compactMap(\.self)
-            for key in keys { try await large(owner).set(key, value) }
+            for key in keys {
+                try await large(owner).set(key, value)
+            }
             let configuration = testConfiguration {
-                ($0.discovery, $0.identity.weight, $0.requestTimeout) = (.peers(seeds), 0, .seconds(60))
+                $0.discovery = .peers(seeds)
+                $0.identity.weight = 0
+                $0.requestTimeout = .seconds(60)
             }
             try await start(configuration) { caller in
                 try await waitUntilSettled([owner, caller])
                 try await eventually("one connection is left") { owner.cluster.directory.connectionCount(to: caller.cluster.me) == 1 }
-                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me)), capacity = 1 << 30
+                let connection = try #require(owner.cluster.directory.connection(to: caller.cluster.me))
+                let capacity = 1 << 30
                 await withCheckedContinuation { taken in
                     connection.reserve(for: capacity, request: .max, isRetainedByQueue: false) { taken.resume() }
                 }
                 try await withThrowingTaskGroup(of: String?.self) { group in
-                    for key in keys { group.addTask { [cache = large(caller)] in try await cache.get(key) } }
+                    for key in keys {
+                        group.addTask { [cache = large(caller)] in try await cache.get(key) }
+                    }
                     try await eventually("the reads wait at the owner") { owner.snapshot().caches["large"]?.served ?? 0 >= keys.count }
                     let joiner = try CachePeer(configuration: testConfiguration { $0.discovery = .peers(seeds) })
                     _ = large(joiner)
@@ -308,7 +362,9 @@ import PeerCacheTestTraits
                         }
                         connection.releaseReservation(bytes: capacity)
                         var hits = 0
-                        for try await found in group where found == value { hits += 1 }
+                        for try await found in group where found == value {
+                            hits += 1
+                        }
                         #expect(hits == keys.count)
                     }
                 }
@@ -320,11 +376,14 @@ import PeerCacheTestTraits
         try await withRunningPeer(testConfiguration { $0.limits.requestsPerPeerMax = 16 }) { peer in
             try await ScriptedPeer.join(peer, weight: 1) { other, _ in
                 try await eventually("a renewal arrives") { other.renewalCount > 0 }
-                let connection = try #require(peer.cluster.directory.connection(to: other.id)), isFull = Lock(false)
+                let connection = try #require(peer.cluster.directory.connection(to: other.id))
+                let isFull = Lock(false)
                 try await eventually("the table is full") {
                     for _ in 0..<16 {
                         connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
-                            if case .failure(.overloaded) = answer { isFull.withLock { $0 = true } }
+                            if case .failure(.overloaded) = answer {
+                                isFull.withLock { $0 = true }
+                            }
                         } _: { id, frames in
                             var request = WireRequest(kind: .status, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                             request.id = id
@@ -343,14 +402,17 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1)) }
             try await waitUntilSettled(peers)
-            let ownersRouting = peers[0].cluster.table.routing, other = caches[1].untyped
+            let ownersRouting = peers[0].cluster.table.routing
+            let other = caches[1].untyped
             let key = try #require((0..<100).first { ownersRouting.isOwned(other.hash($0.keyBytes)) })
             try await caches[0].set(key, "v")
             if case .absent = await other.joinLoad(other.key(key.keyBytes), callerCanLoad: false) {
                 Issue.record("The key was reported missing.")
             }
             let answer: KeyOwner.LocalRead<FoundValue> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
-            if case .absent = answer { Issue.record("An outdated routing table was trusted.") }
+            if case .absent = answer {
+                Issue.record("An outdated routing table was trusted.")
+            }
         }
     }
 }
@@ -358,5 +420,8 @@ import PeerCacheTestTraits
 /// A discovery whose addresses a test sets while the peer runs.
 private final class Addresses: PeerDiscovery {
     let known = Lock<[String]>([])
-    func peers() async throws -> [String] { known.withLock(\.self) }
+
+    func peers() async throws -> [String] {
+        known.withLock(\.self)
+    }
 }

@@ -46,7 +46,12 @@ import Testing
         let cache = Self.carts(replica).untyped
         let hashedKey = cache.key(key.keyBytes)
         let stamp = replica.cluster.makeStamp(above: cache.knownStamp(hashedKey))
-        let content: Content = if let value { .value(ByteBuffer(string: value), ttl: nil, isFill: false) } else { .tombstone() }
+        let content: Content =
+            if let value {
+                .value(ByteBuffer(string: value), ttl: nil, isFill: false)
+            } else {
+                .tombstone()
+            }
         let result = hashedKey.withView { key in
             content.withView { cache.apply($0, to: key, stamp: stamp) }
         }

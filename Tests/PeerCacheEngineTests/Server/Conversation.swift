@@ -48,7 +48,10 @@ final class Conversation: ChannelInboundHandler {
     ///   - script: The frames to send, starting with the hello frame.
     ///   - endsConnection: If `true`, no response is expected, and the output side is closed after the script.
     static func run(
-        with port: Int, as configuration: HandshakeConfiguration, script: [UInt8], endsConnection: Bool,
+        with port: Int,
+        as configuration: HandshakeConfiguration,
+        script: [UInt8],
+        endsConnection: Bool,
         lastID: UInt64 = HostileFrames.lastID
     ) async throws -> Outcome {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
@@ -60,8 +63,12 @@ final class Conversation: ChannelInboundHandler {
                 .channelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
                         let handler = Conversation(
-                            DialerHandshake(configuration, expecting: nil), script: script, endsConnection: endsConnection, lastID: lastID,
-                            outcome)
+                            DialerHandshake(configuration, expecting: nil),
+                            script: script,
+                            endsConnection: endsConnection,
+                            lastID: lastID,
+                            outcome
+                        )
                         try channel.pipeline.syncOperations.addHandler(handler)
                     }
                 }
@@ -77,7 +84,9 @@ final class Conversation: ChannelInboundHandler {
         return result
     }
 
-    func channelActive(context: ChannelHandlerContext) { write(handshake.hello, context) }
+    func channelActive(context: ChannelHandlerContext) {
+        write(handshake.hello, context)
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
@@ -99,18 +108,24 @@ final class Conversation: ChannelInboundHandler {
             bytes = received
         }
         splitter.push(bytes)
-        while let frame = (try? splitter.next()) ?? nil { inspect(at: frame) }
+        while let frame = (try? splitter.next()) ?? nil {
+            inspect(at: frame)
+        }
     }
 
     private func inspect(at frame: ByteBuffer) {
         frame.withUnsafeReadableBytes { bytes in
             try? decoder.decode(bytes) { message in
-                if case .response(let response) = message, response.id == lastID { outcome.succeed(.answered(response.status)) }
+                if case .response(let response) = message, response.id == lastID {
+                    outcome.succeed(.answered(response.status))
+                }
             }
         }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { outcome.succeed(.closed) }
+    func channelInactive(context: ChannelHandlerContext) {
+        outcome.succeed(.closed)
+    }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         outcome.succeed(.closed)

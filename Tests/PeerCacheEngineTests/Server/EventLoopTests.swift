@@ -21,7 +21,11 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peers[0], weight: 0) { _, connection in
                 let madeProgress = await whileStateMachinesAreLocked(peer) { done in
                     send(kind, peer, over: connection) { _ in }
-                    send(.readClock, peer, over: connection) { if case .success = $0 { done() } }
+                    send(.readClock, peer, over: connection) {
+                        if case .success = $0 {
+                            done()
+                        }
+                    }
                 }
                 #expect(madeProgress, "\(kind)")
             }
@@ -50,10 +54,14 @@ import PeerCacheTestTraits
                 let madeProgress = await whileStateMachinesAreLocked(peer, onlyVoters: true) { done in
                     // If each seal request blocked a thread of the cooperative pool, no thread would be left to answer the takeover
                     // request.
-                    for _ in 0..<200 { send(.seal, peer, over: connection) { _ in } }
+                    for _ in 0..<200 {
+                        send(.seal, peer, over: connection) { _ in }
+                    }
                     send(.claim, peer, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
-                        if case .success(let response) = answer, response.status == .ok { done() }
+                        if case .success(let response) = answer, response.status == .ok {
+                            done()
+                        }
                     }
                 }
                 #expect(madeProgress)
@@ -68,7 +76,11 @@ import PeerCacheTestTraits
             // The first request may already have left the queue to wait for the lock. To be sure that the queue overflows, send two more
             // requests than the queue holds.
             for _ in 0..<VoterDriver.maxQueuedSeals + 2 {
-                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .max) { if $0 == nil { done() } }
+                peer.voters.respond(Seal(placement: 0, slots: SlotSet()), sizes, until: .max) {
+                    if $0 == nil {
+                        done()
+                    }
+                }
             }
         }
         #expect(isRefused)
@@ -76,7 +88,9 @@ import PeerCacheTestTraits
 
     /// - Returns: Whether `body` called `done` while the locks of the state machines were held.
     private func whileStateMachinesAreLocked(
-        _ peer: CachePeer, onlyVoters: Bool = false, _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
+        _ peer: CachePeer,
+        onlyVoters: Bool = false,
+        _ body: @escaping @Sendable (_ done: @escaping @Sendable () -> Void) -> Void
     ) async -> Bool {
         await withCheckedContinuation { continuation in
             // Use a dedicated thread, because tasks that wait for the lock may occupy every thread of the cooperative pool.
@@ -93,18 +107,24 @@ import PeerCacheTestTraits
     }
 
     private func send(
-        _ kind: RequestKind, _ peer: CachePeer, over connection: PeerConnection,
+        _ kind: RequestKind,
+        _ peer: CachePeer,
+        over connection: PeerConnection,
         completion: @escaping @Sendable (PeerConnection.CallResult) -> Void
     ) {
         guard let slot = Slot(index: 0), let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { return }
-        let digest = peer.cluster.table.routing.digest, slots = SlotSet([slot])
+        let digest = peer.cluster.table.routing.digest
+        let slots = SlotSet([slot])
         let value =
             switch kind {
-            case .claim: PayloadEncoder.reportRequest(slots)
-            case .seal: PayloadEncoder.seal(Seal(placement: digest, slots: slots), sizes)
+            case .claim:
+                PayloadEncoder.reportRequest(slots)
+            case .seal:
+                PayloadEncoder.seal(Seal(placement: digest, slots: slots), sizes)
             case .compare:
                 PayloadEncoder.compare([BucketSummary(index: BucketIndex(hash: 0), watermark: .zero, digest: BucketDigest())])
-            default: [UInt8]()
+            default:
+                [UInt8]()
             }
         let now = ClusterClock.monotonicNanoseconds
         connection.call(nowNanoseconds: now, deadlineNanoseconds: now + 30_000_000_000, completion: completion) { id, frames in

@@ -29,7 +29,8 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
 
     @Test(
         .enabled(if: requestedFrames != nil, "Set PEERCACHE_HOSTILE_FRAMES."),
-        arguments: Seeds.chosen(1...1))
+        arguments: Seeds.chosen(1...1)
+    )
     func framesAreAnsweredOrCloseTheConnection(seed: UInt64) async throws {
         print("hostile frames: \(frames), PEERCACHE_SEED=\(seed)")
         try await withCluster(
@@ -47,7 +48,9 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
                 try await attack.run(frames: frames / rounds, seed: seed &* 1000 &+ UInt64(round), into: &totals)
                 try await attack.expectService()
                 // Take the baseline once the store and the allocator have warmed up.
-                if round == rounds / 5 { resident = residentBytes() }
+                if round == rounds / 5 {
+                    resident = residentBytes()
+                }
             }
             print("hostile frames: \(totals), resident at the start \(resident ?? 0), at the end \(residentBytes() ?? 0)")
             #expect(totals.hung == 0 && totals.refused == 0, "PEERCACHE_SEED=\(seed)")
@@ -63,7 +66,12 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
 /// Sends hostile frames to one peer over several concurrent connections.
 struct Attack: Sendable {
     struct Totals: Sendable {
-        var frames = 0, connections = 0, answered = 0, closed = 0, hung = 0, refused = 0
+        var frames = 0
+        var connections = 0
+        var answered = 0
+        var closed = 0
+        var hung = 0
+        var refused = 0
     }
 
     private let peer: CachePeer
@@ -111,10 +119,14 @@ struct Attack: Sendable {
             totals.frames += batch.frameCount
             totals.connections += 1
             switch outcome {
-            case .closed: totals.closed += 1
-            case .answered: totals.answered += 1
-            case .hung: totals.hung += 1
-            case .refused: totals.refused += 1
+            case .closed:
+                totals.closed += 1
+            case .answered:
+                totals.answered += 1
+            case .hung:
+                totals.hung += 1
+            case .refused:
+                totals.refused += 1
             }
         }
         return totals
@@ -122,14 +134,21 @@ struct Attack: Sendable {
 
     /// Connects as a member with weight 0. The member never answers requests, so it must not own keys.
     private func converse(
-        as me: PeerID, _ bytes: [UInt8], endsConnection: Bool, lastID: UInt64 = HostileFrames.lastID
+        as me: PeerID,
+        _ bytes: [UInt8],
+        endsConnection: Bool,
+        lastID: UInt64 = HostileFrames.lastID
     ) async throws -> Conversation.Outcome {
         let configuration = try HandshakeConfiguration(cluster: HostileFrameTests.cluster, security: .insecure, me: me)
         var record = MemberRecord(id: me, address: ClosedPorts.first)
         record.weight = 0
         return try await Conversation.run(
-            with: port, as: configuration, script: SampleFrame.bytes(of: [.hello(record, settings)]) + bytes,
-            endsConnection: endsConnection, lastID: lastID)
+            with: port,
+            as: configuration,
+            script: SampleFrame.bytes(of: [.hello(record, settings)]) + bytes,
+            endsConnection: endsConnection,
+            lastID: lastID
+        )
     }
 
     /// Checks that a valid `get` works, both as a local call and over a new connection. The hostile frames can add fake members, so the
@@ -156,9 +175,15 @@ struct Attack: Sendable {
 
     private func get() async throws -> Conversation.Outcome {
         var request = OwnedRequest(kind: .get)
-        (request.id, request.cache, request.key) = (9, Array("rows".utf8), withUnsafeBytes(of: Int64(7).bigEndian) { Array($0) })
+        request.id = 9
+        request.cache = Array("rows".utf8)
+        request.key = withUnsafeBytes(of: Int64(7).bigEndian) { Array($0) }
         return try await converse(
-            as: PeerID(high: 0x900D, low: 0x77), SampleFrame.bytes(of: [.request(request)]), endsConnection: false, lastID: 9)
+            as: PeerID(high: 0x900D, low: 0x77),
+            SampleFrame.bytes(of: [.request(request)]),
+            endsConnection: false,
+            lastID: 9
+        )
     }
 }
 

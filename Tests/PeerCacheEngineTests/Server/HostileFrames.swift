@@ -63,12 +63,18 @@ struct HostileFrames {
     private mutating func payload(_ draw: UInt64) -> [UInt8] {
         var payload = SampleFrame.payload(of: messages(), hlc: random.next() % 4 == 0 ? samples.number(using: &random) : 0)
         switch draw {
-        case 1..<32: return payload  // A valid frame with extreme field values.
-        case 32..<48: flipBits(&payload)
-        case 48..<54: payload = Array(payload.prefix(index(in: payload)))
-        case 54..<58: payload = payload.prefix(index(in: payload)) + SampleFrame.payload(of: messages()).suffix(index(in: payload))
-        case 58..<61: setBytes(&payload)
-        default: payload = noisePayload()
+        case 1..<32:
+            return payload  // A valid frame with extreme field values.
+        case 32..<48:
+            flipBits(&payload)
+        case 48..<54:
+            payload = Array(payload.prefix(index(in: payload)))
+        case 54..<58:
+            payload = payload.prefix(index(in: payload)) + SampleFrame.payload(of: messages()).suffix(index(in: payload))
+        case 58..<61:
+            setBytes(&payload)
+        default:
+            payload = noisePayload()
         }
         return payload
     }
@@ -77,20 +83,26 @@ struct HostileFrames {
         (0...Int(random.next() % 3)).map { _ in
             let message = random.next() % 256 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
             // A goodbye ends the connection. Replace most goodbyes with another message, so that each connection carries more frames.
-            if case .goodbye = message, random.next() % 8 != 0 { return .cancel(id: random.next()) }
+            if case .goodbye = message, random.next() % 8 != 0 {
+                return .cancel(id: random.next())
+            }
             return message
         }
     }
 
     private mutating func flipBits(_ payload: inout [UInt8]) {
-        for _ in 0...random.next() % 4 { payload[index(in: payload)] ^= 1 << UInt8(random.next() % 8) }
+        for _ in 0...random.next() % 4 {
+            payload[index(in: payload)] ^= 1 << UInt8(random.next() % 8)
+        }
     }
 
     /// Overwrites a run of bytes with a boundary value, to provoke arithmetic errors in lengths, tags and numbers.
     private mutating func setBytes(_ payload: inout [UInt8]) {
         let at = index(in: payload)
         let value = ([0, 1, 0x7F, 0x80, 0xFF] as [UInt8]).randomElement(using: &random) ?? 0
-        for position in at..<min(payload.count, at + Int(1 + random.next() % 10)) { payload[position] = value }
+        for position in at..<min(payload.count, at + Int(1 + random.next() % 10)) {
+            payload[position] = value
+        }
     }
 
     private mutating func noisePayload() -> [UInt8] {
@@ -102,22 +114,31 @@ struct HostileFrames {
         let payload = SampleFrame.payload(of: messages())
         let lengths: [UInt32] = [UInt32(WireLimits.frameBytesMax), UInt32(WireLimits.frameBytesMax) + 1, 1 << 31, .max]
         switch random.next() % 3 {
-        case 0: return withUnsafeBytes(of: (lengths.randomElement(using: &random) ?? 0).bigEndian) { Array($0) } + payload
-        case 1: return Array(SampleFrame.framed(payload).dropLast(1 + index(in: payload) / 2))
-        default: return noisePayload()
+        case 0:
+            return withUnsafeBytes(of: (lengths.randomElement(using: &random) ?? 0).bigEndian) { Array($0) } + payload
+        case 1:
+            return Array(SampleFrame.framed(payload).dropLast(1 + index(in: payload) / 2))
+        default:
+            return noisePayload()
         }
     }
 
-    private mutating func index(in payload: [UInt8]) -> Int { Int(random.next() % UInt64(max(1, payload.count))) }
+    private mutating func index(in payload: [UInt8]) -> Int {
+        Int(random.next() % UInt64(max(1, payload.count)))
+    }
 
     private func closesConnection(_ payload: [UInt8]) -> Bool {
         // A frame also ends the connection if its clock reading is years in the future.
-        if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 { return true }
+        if let clock = payload.withUnsafeBytes({ WireDecoder.clock(of: $0) }), clock >> 57 > 0 {
+            return true
+        }
         guard case .success(let messages) = SampleFrame.decode(payload, with: decoder) else { return true }
         return messages.contains {
             switch $0 {
-            case .hello, .goodbye: true
-            default: false
+            case .hello, .goodbye:
+                true
+            default:
+                false
             }
         }
     }
@@ -131,11 +152,16 @@ struct HostileFrames {
             try? decoder.decode(bytes) { message in
                 let records: [MemberRecord] =
                     switch message {
-                    case .gossip(let gossip): gossip.records
-                    case .hello(let hello): [hello.record]
-                    default: []
+                    case .gossip(let gossip):
+                        gossip.records
+                    case .hello(let hello):
+                        [hello.record]
+                    default:
+                        []
                     }
-                if !records.allSatisfy({ samples.addresses.contains($0.address) }) { isHarmless = false }
+                if !records.allSatisfy({ samples.addresses.contains($0.address) }) {
+                    isHarmless = false
+                }
             }
         }
         return isHarmless
@@ -148,8 +174,10 @@ extension GossipMessage {
         switch self {
         case .ping(_, _, let updates), .ack(_, _, let updates), .nack(_, let updates), .relay(_, _, let updates), .updates(_, let updates):
             updates.compactMap(\.record)
-        case .sync(let members): members.map(\.record)
-        case .accusation, .digest, .ranges, .summary, .fetch, .unreachable: []
+        case .sync(let members):
+            members.map(\.record)
+        case .accusation, .digest, .ranges, .summary, .fetch, .unreachable:
+            []
         }
     }
 }

@@ -16,14 +16,22 @@ import PeerCacheTestTraits
 
     /// Returns the bytes that one client sends. The client sends nothing after them.
     private func script(_ number: Int, _ random: inout SeededRandom, hello: [UInt8], cluster: String) throws -> [UInt8] {
-        func noise(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) } }
+        func noise(_ count: Int) -> [UInt8] {
+            (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        }
         switch number % 8 {
-        case 0: return []
-        case 1: return noise(Int(1 + random.next() % 127))
-        case 2: return noise(160)
-        case 3: return noise(100_000)
-        case 4: return Array(hello.prefix(Int(random.next() % 128)))  // A truncated hello.
-        case 5: return hello + noise(32) + noise(1000)  // A replayed hello with a forged proof.
+        case 0:
+            return []
+        case 1:
+            return noise(Int(1 + random.next() % 127))
+        case 2:
+            return noise(160)
+        case 3:
+            return noise(100_000)
+        case 4:
+            return Array(hello.prefix(Int(random.next() % 128)))  // A truncated hello.
+        case 5:
+            return hello + noise(32) + noise(1000)  // A replayed hello with a forged proof.
         case 6:
             var changed = hello
             changed[Int(random.next() % 128)] ^= 1 << UInt8(random.next() % 8)
@@ -40,7 +48,9 @@ import PeerCacheTestTraits
     @Test(arguments: Seeds.chosen(1...1)) func unauthenticatedClientsAreRejected(seed: UInt64) async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("rows", key: Int.self, value: String.self, options: .init(nearFor: .zero)) }
-            for key in 0..<50 { try await caches[0].set(key, "row \(key)") }
+            for key in 0..<50 {
+                try await caches[0].set(key, "row \(key)")
+            }
             let address = try #require(peers[0].address.flatMap { PeerAddress($0) })
             // A valid hello from a member, as an eavesdropper could have recorded it.
             let ring = HandshakeSecurity.sharedSecret(try KeyRing(current: ClusterSecret("a secret of the tests, long enough")))
@@ -49,14 +59,28 @@ import PeerCacheTestTraits
             var random = SeededRandom(seed: seed)
             let scripts = try (0..<Self.connections).map { try script($0, &random, hello: hello, cluster: "test") }
             try await withThrowingTaskGroup(of: [UInt8].self) { group in
-                for script in scripts { group.addTask { try await UnauthenticatedClient.run(with: Int(address.port), script) } }
+                for script in scripts {
+                    group.addTask { try await UnauthenticatedClient.run(with: Int(address.port), script) }
+                }
                 // The members keep serving in the meantime.
-                for key in 0..<50 { for cache in caches { try await cache.expect(key, "row \(key)") } }
+                for key in 0..<50 {
+                    for cache in caches {
+                        try await cache.expect(key, "row \(key)")
+                    }
+                }
                 // Every connection is closed, and no client has received more than the response to a hello.
-                for try await heard in group { #expect(heard.count <= HandshakeSize.answer, "PEERCACHE_SEED=\(seed)") }
+                for try await heard in group {
+                    #expect(heard.count <= HandshakeSize.answer, "PEERCACHE_SEED=\(seed)")
+                }
             }
-            for peer in peers { #expect(peer.snapshot().members.count == 2) }
-            for key in 0..<50 { for cache in caches { try await cache.expect(key, "row \(key)") } }
+            for peer in peers {
+                #expect(peer.snapshot().members.count == 2)
+            }
+            for key in 0..<50 {
+                for cache in caches {
+                    try await cache.expect(key, "row \(key)")
+                }
+            }
         }
     }
 }
@@ -67,7 +91,9 @@ private final class UnauthenticatedClient: ChannelInboundHandler {
     private var received: [UInt8] = []
     private let ended: EventLoopPromise<[UInt8]>
 
-    init(_ ended: EventLoopPromise<[UInt8]>) { self.ended = ended }
+    init(_ ended: EventLoopPromise<[UInt8]>) {
+        self.ended = ended
+    }
 
     /// Returns all bytes that the peer sent. Throws if the connection is still open long after the peer's own timeout.
     static func run(with port: Int, _ script: [UInt8]) async throws -> [UInt8] {
@@ -92,7 +118,15 @@ private final class UnauthenticatedClient: ChannelInboundHandler {
         return try await ended.futureResult.get()
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) { received += unwrapInboundIn(data).readableBytesView }
-    func channelInactive(context: ChannelHandlerContext) { ended.succeed(received) }
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        received += unwrapInboundIn(data).readableBytesView
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        ended.succeed(received)
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.close(promise: nil)
+    }
 }

@@ -52,7 +52,8 @@ import PeerCacheTestTraits
             configuration: testConfiguration(seeds: ["\(ClosedPorts.first)"]) {
                 $0.role = .observer
                 $0.requestTimeout = .milliseconds(200)
-            })
+            }
+        )
         let own = cache(observer)
         try await run(observer) {
             try await expectError(.peerUnreachable) { _ = try await own.get(1) }
@@ -67,7 +68,11 @@ import PeerCacheTestTraits
             let observer = try CachePeer(configuration: testConfiguration(seeds: peers.compactMap(\.address)) { $0.role = .observer })
             let events = Lock<[PeerEvent]>([])
             let eventStream = observer.events
-            let reader = Task { for await event in eventStream { events.withLock { $0.append(event) } } }
+            let reader = Task {
+                for await event in eventStream {
+                    events.withLock { $0.append(event) }
+                }
+            }
             defer { reader.cancel() }
             let own = cache(observer)
             try await run(observer) {
@@ -75,9 +80,15 @@ import PeerCacheTestTraits
                     observer.snapshot().memberCount == 3 && observer.readiness.isReady
                 }
                 #expect(observer.snapshot().placementDigest == peers[0].snapshot().placementDigest)
-                for key in 0..<60 { try await own.set(key, "value \(key)") }
-                for key in 0..<60 { try await caches[key % 3].expect(key, "value \(key)") }
-                for key in 0..<60 { try await own.expect(key, "value \(key)") }
+                for key in 0..<60 {
+                    try await own.set(key, "value \(key)")
+                }
+                for key in 0..<60 {
+                    try await caches[key % 3].expect(key, "value \(key)")
+                }
+                for key in 0..<60 {
+                    try await own.expect(key, "value \(key)")
+                }
                 try await own.remove(7)
                 try await caches[0].expect(7, nil)
                 #expect(observer.snapshot().entries == 0 && observer.address == nil)
@@ -87,7 +98,15 @@ import PeerCacheTestTraits
                     try await eventually("the observer sees the new member") { observer.snapshot().memberCount == 4 }
                     let id = late.id
                     try await eventually("the observer emits a joined event") {
-                        events.withLock { $0.contains { if case .joined(let member) = $0 { member.id == id } else { false } } }
+                        events.withLock {
+                            $0.contains {
+                                if case .joined(let member) = $0 {
+                                    member.id == id
+                                } else {
+                                    false
+                                }
+                            }
+                        }
                     }
                 }
                 try await eventually("the observer sees the member leave") { observer.snapshot().memberCount == 3 }
@@ -104,23 +123,38 @@ import PeerCacheTestTraits
         try await withCluster(of: 1) { peers in
             let seed = try #require(peers[0].address)
             let temporaryPeers = try (0..<2).map { _ in
-                try CachePeer(configuration: testConfiguration(seeds: [seed]) { ($0.leaveGrace, $0.handOverTimeout) = (.zero, .zero) })
+                try CachePeer(
+                    configuration: testConfiguration(seeds: [seed]) {
+                        $0.leaveGrace = .zero
+                        $0.handOverTimeout = .zero
+                    }
+                )
             }
             let observer = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.role = .observer })
             let own = cache(observer)
             _ = cache(peers[0])
-            for temporaryPeer in temporaryPeers { _ = cache(temporaryPeer) }
+            for temporaryPeer in temporaryPeers {
+                _ = cache(temporaryPeer)
+            }
             try await run(observer) {
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    for temporaryPeer in temporaryPeers { group.addTask { try await temporaryPeer.run() } }
+                    for temporaryPeer in temporaryPeers {
+                        group.addTask { try await temporaryPeer.run() }
+                    }
                     try await eventually("three members") { observer.snapshot().memberCount == 3 }
                     // These calls open connections to all members.
-                    for key in 0..<30 { _ = try? await own.set(key, "early") }
+                    for key in 0..<30 {
+                        _ = try? await own.set(key, "early")
+                    }
                     group.cancelAll()
                 }
                 try await eventually("one member") { observer.snapshot().memberCount == 1 && observer.readiness.isReady }
-                for key in 0..<30 { try await eventually("the observer's write succeeds") { (try? await own.set(key, "late")) != nil } }
-                for key in 0..<30 { try await own.expect(key, "late") }
+                for key in 0..<30 {
+                    try await eventually("the observer's write succeeds") { (try? await own.set(key, "late")) != nil }
+                }
+                for key in 0..<30 {
+                    try await own.expect(key, "late")
+                }
             }
         }
     }
@@ -162,16 +196,31 @@ import PeerCacheTestTraits
             try await eventually("the observer is connected") { peers[0].cluster.directory.observerCount == 1 }
             #expect(peers[0].cluster.directory.connection(to: peers[1].cluster.me) === before)
             #expect(peers[0].cluster.directory.all().count == 1)
-            for key in 0..<20 { try await caches[0].set(key, "value \(key)") }
-            for key in 0..<20 { try await caches[0].expect(key, "value \(key)") }
+            for key in 0..<20 {
+                try await caches[0].set(key, "value \(key)")
+            }
+            for key in 0..<20 {
+                try await caches[0].expect(key, "value \(key)")
+            }
             impostor.cancel()  // The connection closes when the peer stops.
         }
     }
 
     @Test(.realTime) func observersBeyondTheLimitAreRejected() async throws {
-        try await withCluster(of: 1, configure: { ($0.limits.observersMax, $0.security) = (1, .insecure) }) { peers in
+        try await withCluster(
+            of: 1,
+            configure: {
+                $0.limits.observersMax = 1
+                $0.security = .insecure
+            }
+        ) { peers in
             let seeds = peers.compactMap(\.address)
-            let first = try CachePeer(configuration: testConfiguration(seeds: seeds) { ($0.role, $0.security) = (.observer, .insecure) })
+            let first = try CachePeer(
+                configuration: testConfiguration(seeds: seeds) {
+                    $0.role = .observer
+                    $0.security = .insecure
+                }
+            )
             try await run(first) {
                 try await eventually("the first observer is connected") { first.readiness.isReady }
                 let port = Int(try #require(peers[0].address.flatMap { PeerAddress($0) }).port)
@@ -182,13 +231,16 @@ import PeerCacheTestTraits
 
     private func request(_ kind: RequestKind, id: UInt64) -> OwnedRequest {
         var request = OwnedRequest(kind: kind)
-        (request.id, request.cache) = (id, Array("c".utf8))
+        request.id = id
+        request.cache = Array("c".utf8)
         return request
     }
 
     /// Connects as an observer without encryption and sends `messages`.
     private func sendAsObserver(
-        _ messages: [OwnedMessage], as me: PeerID = PeerID(high: 0x0B5E, low: .random(in: 1...1_000_000)), port: Int
+        _ messages: [OwnedMessage],
+        as me: PeerID = PeerID(high: 0x0B5E, low: .random(in: 1...1_000_000)),
+        port: Int
     ) async throws -> Conversation.Outcome {
         let handshake = try HandshakeConfiguration(cluster: "test", security: .insecure, me: me, role: .observer)
         let settings = SettingsFingerprint(hashKey: try HashKey(nil, security: .insecure, cluster: "test").fingerprint)

@@ -16,12 +16,17 @@ import PeerCacheTestTraits
         private let state = Lock<(running: Set<String>, released: Set<String>, calls: Int)>(([], [], 0))
 
         var running: Set<String> { state.withLock { $0.running } }
-        func release(_ key: String) { state.withLock { _ = $0.released.insert(key) } }
+
+        func release(_ key: String) {
+            state.withLock { _ = $0.released.insert(key) }
+        }
 
         func load(_ key: String) async throws -> String? {
             state.withLock { _ = $0.running.insert(key) }
             defer { state.withLock { _ = $0.running.remove(key) } }
-            while !state.withLock({ $0.released.contains(key) }) { try await ClusterClock.sleep(for: .milliseconds(2)) }
+            while !state.withLock({ $0.released.contains(key) }) {
+                try await ClusterClock.sleep(for: .milliseconds(2))
+            }
             return "row \(key)"
         }
     }
@@ -45,19 +50,27 @@ import PeerCacheTestTraits
                 if keys.count == 1 {
                     block = keys[0].keyBytes
                 } else {
-                    for key in keys { key.withKeyBytes { WireKeys.append($0, to: &block) } }
+                    for key in keys {
+                        key.withKeyBytes { WireKeys.append($0, to: &block) }
+                    }
                 }
                 block.withUnsafeBytes { bytes in
                     var request = WireRequest(kind: keys.count == 1 ? .get : .getMany, cache: cache)
                     request.id = id
-                    if keys.count == 1 { request.key = bytes } else { request.value = bytes }
+                    if keys.count == 1 {
+                        request.key = bytes
+                    } else {
+                        request.value = bytes
+                    }
                     frames.append(request)
                 }
             }
         }
     }
 
-    private func cancel(_ connection: PeerConnection, id: UInt64) { connection.post { _, frames in frames.append(cancel: id) } }
+    private func cancel(_ connection: PeerConnection, id: UInt64) {
+        connection.post { _, frames in frames.append(cancel: id) }
+    }
 
     @Test func cancellingBatchCancelsItsLoads() async throws {
         try await withRemoteCaller { loader, cache, connection in
@@ -96,7 +109,9 @@ import PeerCacheTestTraits
 
     @Test func closingConnectionCancelsAllItsLoads() async throws {
         try await withRemoteCaller { loader, cache, connection in
-            for key in ["a", "b"] { sendRead(connection, id: 5, [key]) }
+            for key in ["a", "b"] {
+                sendRead(connection, id: 5, [key])
+            }
             sendRead(connection, id: 0, ["c"])
             sendRead(connection, id: 7, ["d", "e", "f"])
             try await eventually("the loads run") { loader.running.count == 6 }
@@ -109,7 +124,8 @@ import PeerCacheTestTraits
     /// closed.
     @Test func requestThatResumesAfterDisconnectIsNotTracked() async throws {
         try await withCluster(of: 1) { peers in
-            let peer = peers[0], cache = peer.cache("c", key: String.self, value: String.self)
+            let peer = peers[0]
+            let cache = peer.cache("c", key: String.self, value: String.self)
             try await ScriptedPeer.join(peer, weight: 0) { scripted, connection in
                 let inbound = try #require(peer.cluster.directory.connection(to: scripted.id))
                 let reply = Reply(id: 1, connection: inbound)

@@ -22,7 +22,8 @@ import PeerCacheTestTraits
         var sequence = InvalidationSequence()
         #expect(
             sequence.recordInvalidation(.max) && sequence.recordInvalidation(.max) && sequence.recordResponse(.max)
-                && sequence.recordInvalidation(0))
+                && sequence.recordInvalidation(0)
+        )
         var other = InvalidationSequence()
         #expect(other.recordResponse(0) && !other.recordResponse(.max) && other.recordInvalidation(.max))
     }

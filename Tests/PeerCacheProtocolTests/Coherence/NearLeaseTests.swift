@@ -21,7 +21,9 @@ import Testing
     @Test func confirmationCountsFromTheRequest() {
         var lease = NearLease()
         #expect(lease.beginRenewal(now: 1000, interval: 300) == nil)
-        for _ in 0..<5 { read(&lease, at: 1000) }
+        for _ in 0..<5 {
+            read(&lease, at: 1000)
+        }
         #expect(lease.beginRenewal(now: 1000, interval: 300)?.position == 0)
         #expect(lease.beginRenewal(now: 3000, interval: 300) == nil && lease.confirmedAt == 0)
         lease.finish(.confirmed(position: 7))
@@ -34,7 +36,9 @@ import Testing
         var lease = NearLease()
         read(&lease, at: 1000)
         #expect(renewals(&lease, from: 1000) == [1000, 1300, 1600, 1900])
-        for _ in 0..<100 { read(&lease, at: 30_000) }
+        for _ in 0..<100 {
+            read(&lease, at: 30_000)
+        }
         #expect(renewals(&lease, from: 30_000).last == 39_900)
     }
 
@@ -43,8 +47,11 @@ import Testing
         read(&lease, at: 1000)
         _ = lease.beginRenewal(now: 1000, interval: 300)
         lease.finish(.failed)
-        for count in 0..<10_000 { read(&lease, at: 1000, key: Array(repeating: 1, count: keyBytes), cache: [UInt8(count % 3)]) }
-        let early = lease.beginRenewal(now: 1100, interval: 300), renewal = try #require(early)
+        for count in 0..<10_000 {
+            read(&lease, at: 1000, key: Array(repeating: 1, count: keyBytes), cache: [UInt8(count % 3)])
+        }
+        let early = lease.beginRenewal(now: 1100, interval: 300)
+        let renewal = try #require(early)
         #expect(renewal.reads.count == 3 && renewal.bytes.count < WireLimits.chunkBytes)
         #expect(try renewal.bytes.withUnsafeBytes { try NearRenewal($0) } == renewal)
     }
@@ -56,7 +63,9 @@ import Testing
 }
 
 @Suite(.parallel) struct BulkInvalidationLogTests {
-    private func records(_ clocks: Range<UInt64>) -> [TagRemovalRecord] { clocks.map { .init(tag: HashedTag(rawValue: $0), clock: $0) } }
+    private func records(_ clocks: Range<UInt64>) -> [TagRemovalRecord] {
+        clocks.map { .init(tag: HashedTag(rawValue: $0), clock: $0) }
+    }
 
     @Test func confirmationListsOnlyLaterEvents() throws {
         var log = BulkInvalidationLog(position: 100)

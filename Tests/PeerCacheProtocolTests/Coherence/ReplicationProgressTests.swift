@@ -7,7 +7,9 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ReplicationProgressTests {
     private let replica = PeerID(high: 1, low: 1)
 
-    private func slot(_ index: Int) throws -> Slot { try #require(Slot(index: index)) }
+    private func slot(_ index: Int) throws -> Slot {
+        try #require(Slot(index: index))
+    }
 
     @Test func roundWaitsOnlyForWritesThatBeganBeforeIt() throws {
         var progress = ReplicationProgress()
@@ -17,7 +19,8 @@ import PeerCacheTestTraits
         #expect(progress.sentInRound == nil && progress.replicatedThrough == 0)
         progress.willSend(first, slot: try slot(3), to: [replica])
         progress.endWrite(first)
-        let copies = try #require(progress.sentInRound), third = try slot(3)
+        let copies = try #require(progress.sentInRound)
+        let third = try slot(3)
         #expect(copies.count == 1 && copies[0].replica == replica && copies[0].slots.contains(third))
         progress.endRound(hasUnreportedMisses: false)
         #expect(progress.replicatedThrough == 10)
@@ -38,7 +41,8 @@ import PeerCacheTestTraits
     @Test(arguments: [(false, 1), (true, 1), (true, 2)])
     func roundSucceedsOnlyIfReplicaRespondsOnItsOnlyConnection(isAnswered: Bool, connectionCount: Int) throws {
         var progress = ReplicationProgress()
-        let bufferIndex = progress.beginWrite(), slots = SlotSet([try slot(3)])
+        let bufferIndex = progress.beginWrite()
+        let slots = SlotSet([try slot(3)])
         progress.willSend(bufferIndex, slot: try slot(3), to: [replica])
         progress.endWrite(bufferIndex)
         progress.beginRound(clock: 10)
@@ -66,7 +70,8 @@ import PeerCacheTestTraits
 }
 
 @Suite(.parallel) struct CallerJournalTests {
-    private let owner = PeerID(high: 1, low: 1), other = PeerID(high: 2, low: 2)
+    private let owner = PeerID(high: 1, low: 1)
+    private let other = PeerID(high: 2, low: 2)
 
     private func entry(_ key: UInt8, _ clock: UInt64) -> CallerJournal.Entry {
         .init(cache: CacheIndex(1), key: [key], stamp: Stamp(clock: clock, origin: 1))
@@ -74,12 +79,15 @@ import PeerCacheTestTraits
 
     @Test func entriesStayUntilReplicatedOrTakenForReplay() {
         var journal = CallerJournal()
-        for clock in 1...5 as ClosedRange<UInt64> { _ = journal.record(entry(UInt8(clock), clock), at: owner) }
+        for clock in 1...5 as ClosedRange<UInt64> {
+            _ = journal.record(entry(UInt8(clock), clock), at: owner)
+        }
         _ = journal.record(entry(9, 2), at: other)
         #expect(journal.count == 6 && journal.owners(after: nil) == [owner, other])
         journal.removeReplicated(through: 3, by: owner)
         #expect(journal.count == 3)
-        let taken = journal.take(of: owner), again = journal.take(of: owner)
+        let taken = journal.take(of: owner)
+        let again = journal.take(of: owner)
         #expect(taken == [entry(4, 4), entry(5, 5)] && again == nil && journal.count == 1)
         journal.removeReplicated(through: .max, by: other)
         #expect(journal.count == 0 && journal.owners(after: nil).isEmpty)
@@ -89,7 +97,9 @@ import PeerCacheTestTraits
     @Test func ownersAreListedRoundRobin() {
         var journal = CallerJournal()
         let owners = (1...5).map { PeerID(high: UInt64($0), low: 0) }
-        for owner in owners { _ = journal.record(entry(1, 1), at: owner) }
+        for owner in owners {
+            _ = journal.record(entry(1, 1), at: owner)
+        }
         #expect(journal.owners(after: owners[2]) == [owners[3], owners[4], owners[0], owners[1], owners[2]])
         #expect(journal.owners(after: owners[4]) == owners)
         #expect(journal.owners(after: PeerID(high: 3, low: 7)).first == owners[3])

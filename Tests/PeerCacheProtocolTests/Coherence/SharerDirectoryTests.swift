@@ -30,9 +30,13 @@ import PeerCacheTestTraits
     @Test func expiredEntriesNeedNoInvalidationAndAreReused() {
         var directory = SharerDirectory(bytesMax: 4 * SharerDirectory.entryBytes)
         #expect(directory.capacity == 4)
-        for hash in 0..<4 as Range<UInt64> { #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 10, now: 0) == nil) }
+        for hash in 0..<4 as Range<UInt64> {
+            #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 10, now: 0) == nil)
+        }
         #expect(directory.sharersToInvalidate(0, clock: 2, now: 10) == 0)
-        for hash in 4..<8 as Range<UInt64> { #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 30, now: 10) == nil) }
+        for hash in 4..<8 as Range<UInt64> {
+            #expect(directory.recordSharers(hash, clock: 1, with: 1, until: 30, now: 10) == nil)
+        }
     }
 
     @Test func fullSetEvictsEarliestExpiringEntryAndReturnsItsSharers() {
@@ -63,10 +67,13 @@ import PeerCacheTestTraits
             now += UInt64.random(in: 0...2, using: &random)
             let hash = UInt64.random(in: 0..<60, using: &random)
             if Int.random(in: 0..<3, using: &random) > 0 {
-                let sharer = Int.random(in: 0..<64, using: &random), until = now + UInt64.random(in: 1...40, using: &random)
+                let sharer = Int.random(in: 0..<64, using: &random)
+                let until = now + UInt64.random(in: 1...40, using: &random)
                 let clock = UInt64(step - Int.random(in: 0...3, using: &random) + 4)
                 let displaced = directory.recordSharers(hash, clock: clock, with: 1 << UInt64(sharer), until: until, now: now)
-                if let displaced { drop(displaced.hash, displaced.sharers, below: .max) }
+                if let displaced {
+                    drop(displaced.hash, displaced.sharers, below: .max)
+                }
                 copies[hash, default: [:]][sharer] = (clock, until)
             } else {
                 let clock = UInt64(step + 4)

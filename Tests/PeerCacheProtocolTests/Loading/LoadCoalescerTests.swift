@@ -8,11 +8,16 @@ import PeerCacheTestTraits
     var effects: [LoadCoalescer.Effect] = []
     let key = LoadKey(cache: 1, bytes: [7])
 
-    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+    private func stamp(_ clock: UInt64) -> Stamp {
+        Stamp(clock: clock, origin: 1)
+    }
 
     private mutating func miss(_ waiter: WaiterID, lease: UInt64, latestKnown known: UInt64 = 0, key: LoadKey? = nil) {
         coalescer.handle(
-            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(known)), now: .zero, into: &effects)
+            .miss(key ?? self.key, waiter: waiter, lease: stamp(lease), latestKnownStamp: stamp(known)),
+            now: .zero,
+            into: &effects
+        )
     }
 
     @Test mutating func secondMissJoinsTheRunningLoad() {
@@ -33,7 +38,8 @@ import PeerCacheTestTraits
             effects == [
                 .startLoader(key, lease: stamp(7)), .startLoader(key, lease: stamp(10)), .resume([1], lease: stamp(7)),
                 .resume([2], lease: stamp(10)),
-            ])
+            ]
+        )
     }
 
     @Test mutating func cancellingOneWaiterLeavesTheOthers() {
@@ -48,7 +54,10 @@ import PeerCacheTestTraits
         var coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 1)
         for waiter in 1...1000 {
             coalescer.handle(
-                .miss(key, waiter: WaiterID(waiter), lease: stamp(7), latestKnownStamp: .zero), now: .zero, into: &effects)
+                .miss(key, waiter: WaiterID(waiter), lease: stamp(7), latestKnownStamp: .zero),
+                now: .zero,
+                into: &effects
+            )
         }
         for waiter in 1...1000 where waiter % 3 != 0 {
             coalescer.handle(.abandoned(waiter: WaiterID(waiter)), now: .zero, into: &effects)
@@ -85,7 +94,8 @@ import PeerCacheTestTraits
         #expect(
             effects == [
                 .startLoader(key, lease: stamp(7)), .reject(3), .startLoader(other, lease: stamp(10)), .reject(5),
-            ])
+            ]
+        )
     }
 
     // MARK: Lending the lease to callers
@@ -104,7 +114,9 @@ import PeerCacheTestTraits
     @Test mutating func leaseIsLentToCallersInArrivalOrder() {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
         let lease = stamp(7)
-        for waiter in 1...4 { _ = handle(caller(WaiterID(waiter), lease: 7)) }
+        for waiter in 1...4 {
+            _ = handle(caller(WaiterID(waiter), lease: 7))
+        }
         miss(5, lease: 8)
         #expect(coalescer.canGrant(lease))
         #expect(handle(.needsDataSource(lease: lease, hasLoader: false)) == [.grant(1, lease: lease)])
@@ -141,10 +153,13 @@ import PeerCacheTestTraits
     /// lent to a third.
     @Test(arguments: [true, false]) mutating func leaseIsAlsoLentToSecondCallerIfFirstIsSlow(isWaiting: Bool) {
         coalescer = LoadCoalescer(timeout: .seconds(5), loadsMax: 2)
-        let lease = stamp(7), late = Duration.milliseconds(2_500)
+        let lease = stamp(7)
+        let late = Duration.milliseconds(2_500)
         _ = handle(caller(1, lease: 7))
         #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.grant(1, lease: lease)])
-        if isWaiting { #expect(handle(caller(2, lease: 8)) == []) }
+        if isWaiting {
+            #expect(handle(caller(2, lease: 8)) == [])
+        }
         #expect(handle(.tick, at: .milliseconds(2_499)) == [])
         #expect(handle(.tick, at: late) == (isWaiting ? [.grant(2, lease: lease)] : []))
         #expect(handle(caller(3, lease: 9), at: late) == (isWaiting ? [] : [.grant(3, lease: lease)]))

@@ -5,7 +5,9 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct LoadLimiterTests {
     private func startAll(_ limiter: inout LoadLimiter) -> [Int] {
         var started: [Int] = []
-        while let key = limiter.start() { started.append(key) }
+        while let key = limiter.start() {
+            started.append(key)
+        }
         return started
     }
 
@@ -15,13 +17,18 @@ import PeerCacheTestTraits
         limiter.ended()
         #expect(startAll(&limiter) == [64])
         #expect(limiter.remainingCount == 135 && !limiter.isIdle)
-        for _ in 0..<64 { limiter.ended() }
+        for _ in 0..<64 {
+            limiter.ended()
+        }
         #expect(startAll(&limiter) == Array(65..<129))
     }
 
     /// The simulated peer accepts three loads at a time.
     @Test func rejectedLoadIsRetriedAfterAnotherFinishes() {
-        var limiter = LoadLimiter(count: 10), running = 0, loaded: [Int] = [], refusals = 0
+        var limiter = LoadLimiter(count: 10)
+        var running = 0
+        var loaded: [Int] = []
+        var refusals = 0
         var runs: [Int] = []
         while true {
             while let key = limiter.start() {
@@ -44,7 +51,8 @@ import PeerCacheTestTraits
     }
 
     @Test func rejectedLoadIsNotRetriedIfNoOtherIsRunning() {
-        var limiter = LoadLimiter(count: 5), attempts = 0
+        var limiter = LoadLimiter(count: 5)
+        var attempts = 0
         while let key = limiter.start() {
             attempts += 1
             limiter.ended(refused: key)

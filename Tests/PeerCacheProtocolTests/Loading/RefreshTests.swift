@@ -11,9 +11,13 @@ import PeerCacheTestTraits
     var now = Instant.zero
     let key = LoadKey(cache: 1, bytes: [7], hash: 7)
 
-    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+    private func stamp(_ clock: UInt64) -> Stamp {
+        Stamp(clock: clock, origin: 1)
+    }
 
-    private mutating func handle(_ input: LoadCoalescer.Input) { coalescer.handle(input, now: now, into: &effects) }
+    private mutating func handle(_ input: LoadCoalescer.Input) {
+        coalescer.handle(input, now: now, into: &effects)
+    }
 
     private mutating func refresh(lease: UInt64, key: LoadKey? = nil) {
         handle(.refresh(key ?? self.key, lease: stamp(lease), latestKnownStamp: stamp(1)))
@@ -99,14 +103,19 @@ import PeerCacheTestTraits
     }
 
     @Test mutating func refreshesRespectLoadLimit() {
-        for bytes in 1...3 { refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)])) }
+        for bytes in 1...3 {
+            refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)]))
+        }
         #expect(coalescer.count == 2 && effects.count == 2)
     }
 
     @Test func pausesExpireAndAreBoundedInNumber() {
-        var pauses = LoadBackoff(), now = Instant.zero + .seconds(100)
+        var pauses = LoadBackoff()
+        var now = Instant.zero + .seconds(100)
         pauses.tick(at: now)
-        for key in 0..<UInt64(LoadBackoff.countMax) + 1 { pauses.failed(key, at: now) }
+        for key in 0..<UInt64(LoadBackoff.countMax) + 1 {
+            pauses.failed(key, at: now)
+        }
         #expect(pauses.isPaused(0, at: now) && !pauses.isPaused(UInt64(LoadBackoff.countMax), at: now))
         for _ in 0..<2 {
             now = now + .seconds(60)
@@ -133,14 +142,21 @@ import PeerCacheTestTraits
     /// The refresh point is 80 %, and all values are loaded in the same second. Their refreshes must be spread out between 80 % and 90 % of
     /// their lifetime.
     @Test func refreshTimesAreJittered() {
-        let point = RefreshPoint(0.8), ttl: UInt64 = 100_000, start: UInt64 = 1_700_000_000_000
+        let point = RefreshPoint(0.8)
+        let ttl: UInt64 = 100_000
+        let start: UInt64 = 1_700_000_000_000
         var due = [Int](repeating: 0, count: 101)
         for key in 0..<10_000 as Range<UInt64> {
-            let stamp = Stamp(clock: (start + key / 10) << 16 | key % 10, origin: 1), hash = key &* 0x9E37_79B9_7F4A_7C15
+            let stamp = Stamp(clock: (start + key / 10) << 16 | key % 10, origin: 1)
+            let hash = key &* 0x9E37_79B9_7F4A_7C15
             let first = (0...100).first { percent in
                 let age = UInt64(percent) * ttl / 100
                 return point.isReached(
-                    hash: hash, stamp: stamp, leftMilliseconds: ttl - age, nowMilliseconds: stamp.milliseconds + age)
+                    hash: hash,
+                    stamp: stamp,
+                    leftMilliseconds: ttl - age,
+                    nowMilliseconds: stamp.milliseconds + age
+                )
             }
             due[first ?? 0] += 1
         }
@@ -148,6 +164,7 @@ import PeerCacheTestTraits
         #expect(due[81...90].allSatisfy { 800...1_200 ~= $0 }, "\(due[80...90])")
         #expect(
             !point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start),
-            "an entry without a TTL is never refreshed")
+            "an entry without a TTL is never refreshed"
+        )
     }
 }

@@ -13,7 +13,9 @@ import PeerCacheTestTraits
         var owner: PeerID? = CallerOperationTests.one
         var now: Int64 = 5
 
-        init(_ kind: CallerOperation.Kind) { operation = CallerOperation(kind, timeout: 2 * CallerOperationTests.second, now: 5) }
+        init(_ kind: CallerOperation.Kind) {
+            operation = CallerOperation(kind, timeout: 2 * CallerOperationTests.second, now: 5)
+        }
 
         func next(_ event: CallerOperation.Event, after nanoseconds: Int64 = 0) -> CallerOperation.Step {
             now += nanoseconds
@@ -21,7 +23,13 @@ import PeerCacheTestTraits
         }
     }
 
-    private func nanoseconds(_ step: CallerOperation.Step) -> Int64? { if case .wait(_, let time) = step { time } else { nil } }
+    private func nanoseconds(_ step: CallerOperation.Step) -> Int64? {
+        if case .wait(_, let time) = step {
+            time
+        } else {
+            nil
+        }
+    }
 
     @Test func writeWaitsForSuccessorAndIsResent() {
         let bench = Bench(.write)
@@ -41,7 +49,8 @@ import PeerCacheTestTraits
     @Test(arguments: [CallerOperation.Kind.read(loads: false), .read(loads: false, waitsForOwner: true), .write, .update], [false, true])
     func retriesAndPlacementChangesShareOneDeadline(kind: CallerOperation.Kind, placementChanges: Bool) {
         let bench = Bench(kind)
-        var step = bench.next(.started), lastRequestAt = bench.now
+        var step = bench.next(.started)
+        var lastRequestAt = bench.now
         while step != .load, step != .fail, bench.now < 60 * Self.second {
             if let time = nanoseconds(step) {
                 step = bench.next(.waited(wasSignalled: placementChanges), after: time)
@@ -79,8 +88,11 @@ import PeerCacheTestTraits
     }
 
     @Test func waitingForUnresponsiveOwnerCountsAgainstDeadline() {
-        let early = Bench(.write), late = Bench(.write)
-        for bench in [early, late] { _ = bench.next(.started) }
+        let early = Bench(.write)
+        let late = Bench(.write)
+        for bench in [early, late] {
+            _ = bench.next(.started)
+        }
         #expect(early.next(.unanswered(.timedOut, mayHaveWritten: true), after: Self.second) == .wait(for: nil, nanoseconds: Self.second))
         #expect(early.next(.waited(wasSignalled: true)) == .send(Self.one))
         #expect(late.next(.unanswered(.timedOut, mayHaveWritten: true), after: 2 * Self.second) == .fail)
@@ -112,7 +124,9 @@ import PeerCacheTestTraits
     @Test func conflictingUpdateIsRetriedUntilDeadline() {
         let bench = Bench(.update)
         _ = bench.next(.started)
-        for _ in 0..<3 { #expect(bench.next(.conflict, after: Self.second / 2) == .send(Self.one)) }
+        for _ in 0..<3 {
+            #expect(bench.next(.conflict, after: Self.second / 2) == .send(Self.one))
+        }
         #expect(bench.next(.conflict, after: Self.second / 2) == .fail)
     }
 
@@ -140,7 +154,9 @@ import PeerCacheTestTraits
             _ = bench.next(.started)
             #expect(bench.next(.unanswered(.timedOut)) == .readReplicas(of: Self.one))
             #expect(bench.next(.missedAtReplicas(wasOwnerConnected: true)) == (loads ? .load : .wait(for: nil, nanoseconds: 300_000_000)))
-            if !loads { #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load) }
+            if !loads {
+                #expect(bench.next(.waited(wasSignalled: false), after: 300_000_000) == .load)
+            }
         }
         let bench = Bench(.read(loads: false))
         _ = bench.next(.started)
@@ -156,7 +172,8 @@ import PeerCacheTestTraits
         for kind in [CallerOperation.Kind.read(loads: true), .read(loads: false), .write, .update] {
             for event in events {
                 let bench = Bench(kind)
-                var step = bench.next(.started), steps = 0
+                var step = bench.next(.started)
+                var steps = 0
                 while step != .load, step != .fail {
                     steps += 1
                     if steps > 5_000 {

@@ -16,7 +16,8 @@ import PeerCacheTestTraits
     /// The process can be paused just before it creates a write's stamp, and the ownership lease can lapse during that pause. The owner
     /// must therefore check the lease after creating the stamp.
     @Test func leaseIsCheckedAfterStampIsCreated() {
-        var write = OwnerWrite(ackedBy: 1, isCallerLocal: false), isServing = true
+        var write = OwnerWrite(ackedBy: 1, isCallerLocal: false)
+        var isServing = true
         let newStamp = write.stamp(above: stamp(1)) {
             isServing = false
             return $0.successor
@@ -62,5 +63,7 @@ import PeerCacheTestTraits
         #expect(copy(ackedBy: 3, isCallerLocal: false, others: 1) == .replicate(confirmations: 1, isRequired: true), "a small cluster")
     }
 
-    private func stamp(_ clock: UInt64) -> Stamp { Stamp(clock: clock, origin: 1) }
+    private func stamp(_ clock: UInt64) -> Stamp {
+        Stamp(clock: clock, origin: 1)
+    }
 }

@@ -9,26 +9,49 @@ import PeerCacheTestTraits
     /// list, because its members adopt it before any list has voted.
     private struct Schedule {
         var stage: ScriptedQuorum
-        let a, b, c, v, w, x, y, z: Int
-        private let second, third: Int
+        let a: Int
+        let b: Int
+        let c: Int
+        let v: Int
+        let w: Int
+        let x: Int
+        let y: Int
+        let z: Int
+        private let second: Int
+        private let third: Int
 
         init() throws {
             let order = try ScriptedQuorum.order(of: 8)
-            (a, z, x, y, v, w, b, c) = (order[0], order[1], order[2], order[3], order[4], order[5], order[6], order[7])
+            a = order[0]
+            z = order[1]
+            x = order[2]
+            y = order[3]
+            v = order[4]
+            w = order[5]
+            b = order[6]
+            c = order[7]
             stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 8), minimumPeers: 3)
             let first = stage.table([a, b, c], knownTo: [])
             second = stage.table([y, v, w, b, c], knownTo: [])
             third = stage.table([z, x, y, v], knownTo: [])
             stage.advance(10)
-            for peer in [y, v, w] { stage.learn(second, peer) }
+            for peer in [y, v, w] {
+                stage.learn(second, peer)
+            }
             stage.settle([y, v, w])
-            for peer in [z, x, y] { stage.learn(third, peer) }
+            for peer in [z, x, y] {
+                stage.learn(third, peer)
+            }
             stage.settle([z, x, y])
-            for peer in [a, b, c] { stage.learn(first, peer) }
+            for peer in [a, b, c] {
+                stage.learn(first, peer)
+            }
             stage.settle([a, b, c])
             #expect(stage.write(1, at: a, asking: [a, b, c]) == .done)
             stage.lose()
-            for peer in [b, c] { stage.learn(second, peer) }
+            for peer in [b, c] {
+                stage.learn(second, peer)
+            }
             stage.settle([v, w, b, c])
             #expect(stage.votes(v) && stage.votes(w))
             #expect(stage.write(2, at: v, asking: [v, w]) == .done)
@@ -52,7 +75,11 @@ import PeerCacheTestTraits
     @Test func listIsDatedByItsVotesAndNotByItsAdoption() throws {
         var schedule = try Schedule()
         schedule.voteLate()
-        let (a, b, w, x, y) = (schedule.a, schedule.b, schedule.w, schedule.x, schedule.y)
+        let a = schedule.a
+        let b = schedule.b
+        let w = schedule.w
+        let x = schedule.x
+        let y = schedule.y
         schedule.stage.table([a, b, w, x, y])
         schedule.stage.settle([a, b, w, x, y], droppingSealsFrom: [x])
         #expect(schedule.stage.votes(a) && schedule.stage.votes(y))
@@ -79,7 +106,12 @@ import PeerCacheTestTraits
     /// again.
     @Test func peerThatRespondedBeforeLaterVoteIsSealedAgain() throws {
         var schedule = try Schedule()
-        let (c, v, w, x, y, z) = (schedule.c, schedule.v, schedule.w, schedule.x, schedule.y, schedule.z)
+        let c = schedule.c
+        let v = schedule.v
+        let w = schedule.w
+        let x = schedule.x
+        let y = schedule.y
+        let z = schedule.z
         schedule.stage.table([y, w, c], knownTo: [y])
         schedule.stage.settle([z, x, v, y], droppingSealsFrom: [y])
         #expect(!schedule.stage.votes(z) && !schedule.stage.votes(x))

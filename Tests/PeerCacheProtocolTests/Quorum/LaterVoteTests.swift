@@ -12,7 +12,11 @@ import PeerCacheTestTraits
     /// The peer named `both` must therefore report the times of its two votes. If it reported only the later vote, the slot would stay
     /// unavailable forever. This situation arises during rolling restarts.
     @Test func peerThatVotedAgainStillReportsTimeOfEarlierVote() throws {
-        let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], both = ids[1], once = ids[2], departed = PeerID(high: 9, low: 1)
+        let ids = (1...3).map { PeerID(high: $0, low: 1) }
+        let me = ids[0]
+        let both = ids[1]
+        let once = ids[2]
+        let departed = PeerID(high: 9, low: 1)
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         var configuration = VoterConfiguration(minimumPeers: 2)
@@ -24,11 +28,21 @@ import PeerCacheTestTraits
             let together =
                 peer == both
                 ? VoterList(
-                    voters: [both, once], since: 450, adoptedAt: 450, votedPlacements: [7, 8], votedAt: knowsFirst ? [370, 450] : [0, 450])
+                    voters: [both, once],
+                    since: 450,
+                    adoptedAt: 450,
+                    votedPlacements: [7, 8],
+                    votedAt: knowsFirst ? [370, 450] : [0, 450]
+                )
                 : VoterList(voters: [both, once], since: 450, adoptedAt: 450, votedPlacements: [7], votedAt: [375])
             let older = VoterList(
-                voters: [departed, both], since: 329, adoptedAt: peer == both ? 329 : 0, votedPlacements: peer == both ? [5] : [],
-                votedAt: peer == both ? [329] : [], closingPlacements: peer == both ? [8] : [7])
+                voters: [departed, both],
+                since: 329,
+                adoptedAt: peer == both ? 329 : 0,
+                votedPlacements: peer == both ? [5] : [],
+                votedAt: peer == both ? [329] : [],
+                closingPlacements: peer == both ? [8] : [7]
+            )
             answer.lists = [together, older].map { OpenList(list: $0, slots: seal.slots.slots) }
             return answer
         }
@@ -44,7 +58,9 @@ import PeerCacheTestTraits
                     machine.handle(.answered(id, .sealed(answer(seal, of: peer, knowsFirst: knowsFirst))), now: now, into: &effects)
                 }
                 machine.handle(.tick, now: now, into: &effects)
-                for case .call(_, .pull, _) in effects { return true }
+                for case .call(_, .pull, _) in effects {
+                    return true
+                }
             }
             return false
         }

@@ -4,7 +4,9 @@ import PeerCacheTestTraits
 
 /// Tests schedules that involve loads. The voters are A, B and C, and they start empty.
 @Suite(.parallel) struct LeaseInterleavingTests {
-    let a = 0, b = 1, c = 2
+    let a = 0
+    let b = 1
+    let c = 2
 
     private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> ScriptedQuorum {
         var stage = try ScriptedQuorum(peers: 3, mutant: mutant)

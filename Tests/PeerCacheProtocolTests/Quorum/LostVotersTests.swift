@@ -7,11 +7,14 @@ import PeerCacheTestTraits
 /// must not put much load on the cluster.
 @Suite(.parallel) struct LostVotersTests {
     @Test func sealsBackOffWhileVotersAreLost() throws {
-        let ids = (1...5).map { PeerID(high: $0, low: 1) }, present = Array(ids[1...2]), lost = Array(ids[2...4])
+        let ids = (1...5).map { PeerID(high: $0, low: 1) }
+        let present = Array(ids[1...2])
+        let lost = Array(ids[2...4])
         let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
         var configuration = VoterConfiguration(minimumPeers: 3)
         configuration.slotRange = 0..<10
-        var machine = VoterMachine(configuration, quorumSizes: sizes, me: ids[0]), effects: [VoterMachine.Effect] = []
+        var machine = VoterMachine(configuration, quorumSizes: sizes, me: ids[0])
+        var effects: [VoterMachine.Effect] = []
         let placement = try Placement.build(members: ids[0...2].map { PlacementMember(id: $0) }, digest: 1, ranks: 3)
         machine.handle(.placement(placement, present: present), now: Instant(nanoseconds: 0, hlc: 1_000), into: &effects)
         var questions = [Int](repeating: 0, count: 60)  // The number of seals in each second.

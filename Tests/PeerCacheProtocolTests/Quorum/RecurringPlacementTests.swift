@@ -10,12 +10,16 @@ import PeerCacheTestTraits
     /// A peer votes in two placements that have the same digest. The peer must report that digest only once. A repeated digest would look
     /// like the votes of two peers, and the receiver would reject the message.
     @Test func recurringPlacementIsReportedOnlyOnce() throws {
-        let ids = (1...3).map { PeerID(high: $0, low: 1) }, me = ids[0], others = Array(ids.dropFirst())
-        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2)), slot = try #require(Slot(index: 3))
+        let ids = (1...3).map { PeerID(high: $0, low: 1) }
+        let me = ids[0]
+        let others = Array(ids.dropFirst())
+        let sizes = try #require(QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2))
+        let slot = try #require(Slot(index: 3))
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
         configuration.slotRange = 0..<10
-        var machine = VoterMachine(configuration, quorumSizes: sizes, me: me), now: UInt64 = 1_000
+        var machine = VoterMachine(configuration, quorumSizes: sizes, me: me)
+        var now: UInt64 = 1_000
         /// Makes the machine adopt a placement. In every placement but the first, the other peers report that they are already voting.
         /// Queries always fail.
         func enter(_ digest: UInt64) throws {
@@ -30,7 +34,8 @@ import PeerCacheTestTraits
                 let now = Instant(nanoseconds: Int64(now), hlc: now)
                 for case .call(let id, let question, _) in calls {
                     switch question {
-                    case .seal(let seal) where seal.isQuery: machine.handle(.answered(id, .none), now: now, into: &effects)
+                    case .seal(let seal) where seal.isQuery:
+                        machine.handle(.answered(id, .none), now: now, into: &effects)
                     case .seal(let seal):
                         let answer = SealResponse(voting: isFirst ? SlotSet() : seal.slots)
                         machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)

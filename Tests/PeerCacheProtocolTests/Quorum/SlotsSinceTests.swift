@@ -10,12 +10,16 @@ import Testing
     /// `SlotsSince` stores a limited number of distinct times. Beyond that limit, it rounds up the oldest times and keeps the newest ones
     /// exact.
     @Test(arguments: Seeds.chosen(1...20)) func earlyTimesAreRoundedUp(seed: UInt64) {
-        var random = SeededRandom(seed: seed), times: [SlotsSince] = []
+        var random = SeededRandom(seed: seed)
+        var times: [SlotsSince] = []
         let slots = (0..<100).compactMap(Slot.init(index:)).shuffled(using: &random)
-        for (time, slot) in slots.enumerated().shuffled(using: &random) { times.insert(slot, since: UInt64(time + 1)) }
+        for (time, slot) in slots.enumerated().shuffled(using: &random) {
+            times.insert(slot, since: UInt64(time + 1))
+        }
         #expect(times.count == SlotsSince.countMax, "replay: PEERCACHE_SEED=\(seed)")
         for (index, slot) in slots.enumerated() {
-            let (time, reported) = (UInt64(index + 1), times[slot])
+            let time = UInt64(index + 1)
+            let reported = times[slot]
             #expect(index < slots.count - SlotsSince.countMax ? reported > time : reported == time, "replay: PEERCACHE_SEED=\(seed)")
         }
     }
@@ -27,7 +31,9 @@ import Testing
     /// quorum.
     @Test func roundedUpTimeDoesNotCountAsDiscardingSlot() throws {
         let ids = (1...4).map { PeerID(high: 1, low: $0) }
-        let (me, p, b) = (ids[0], ids[1], ids[2])
+        let me = ids[0]
+        let p = ids[1]
+        let b = ids[2]
         let placement = try Placement.build(members: ids.map { PlacementMember(id: $0) }, digest: 9, ranks: Placement.ranksMax)
         let sizes = QuorumSizes.majorityOfThree
         var configuration = VoterConfiguration(minimumPeers: 3)
@@ -36,7 +42,9 @@ import Testing
         let slot = try #require(configuration.slots.first { placement.peers(of: $0, copies: 3).contains(me) })
         var times: [SlotsSince] = []
         times.insert(slot, since: 50)
-        for (index, other) in configuration.slots.filter({ $0 != slot }).enumerated() { times.insert(other, since: 200 + UInt64(index)) }
+        for (index, other) in configuration.slots.filter({ $0 != slot }).enumerated() {
+            times.insert(other, since: 200 + UInt64(index))
+        }
         #expect(times[slot] > 100)
 
         func isFetched(discardedByP discarded: [SlotsSince]) -> Bool {
@@ -49,12 +57,19 @@ import Testing
                 for case .call(let id, .seal(let seal), let peer) in calls where seal.slots.contains(slot) && (peer == p || peer == b) {
                     var answer = SealResponse(discardTimes: peer == p ? discarded : [])
                     let list = VoterList(
-                        voters: Array(ids.dropFirst()), since: 100, adoptedAt: 100, votedPlacements: [peer == p ? 7 : 6], votedAt: [100])
+                        voters: Array(ids.dropFirst()),
+                        since: 100,
+                        adoptedAt: 100,
+                        votedPlacements: [peer == p ? 7 : 6],
+                        votedAt: [100]
+                    )
                     answer.lists = [OpenList(list: list, slots: [slot])]
                     let now = Instant(nanoseconds: Int64(round) * 1_000_000_000, hlc: 1_000 + UInt64(round))
                     machine.handle(.answered(id, .sealed(answer)), now: now, into: &effects)
                 }
-                for case .call(_, .pull(let request), _) in effects where request.slots.contains(slot) { return true }
+                for case .call(_, .pull(let request), _) in effects where request.slots.contains(slot) {
+                    return true
+                }
             }
             return false
         }

@@ -5,7 +5,9 @@ import PeerCacheTestTraits
 
 /// Tests schedules whose outcome depends on the order of stamps. The voters are A, B and C.
 @Suite(.parallel) struct StampInterleavingTests {
-    let a = 0, b = 1, c = 2
+    let a = 0
+    let b = 1
+    let c = 2
 
     /// Returns three voters that all store the value 1.
     private func stage(_ mutant: QuorumScenario.Mutant?, offsets: [UInt64] = [0, 0, 0]) throws -> ScriptedQuorum {
@@ -113,7 +115,9 @@ import PeerCacheTestTraits
                 stage.retry(removal)
                 stage.drive(removal, asking: [a], reaching: [a])
                 _ = stage.get(at: b, from: [b, next])
-                if let violation = stage.violation { return violation }
+                if let violation = stage.violation {
+                    return violation
+                }
             }
             return nil
         }
@@ -130,4 +134,6 @@ func expectViolation(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.M
 }
 
 /// Returns every permutation of three roles, because some schedules depend on which peer is contacted first.
-func permutations(_ a: Int, _ b: Int, _ c: Int) -> [(Int, Int, Int)] { [(a, b, c), (a, c, b), (b, a, c), (b, c, a), (c, a, b), (c, b, a)] }
+func permutations(_ a: Int, _ b: Int, _ c: Int) -> [(Int, Int, Int)] {
+    [(a, b, c), (a, c, b), (b, a, c), (b, c, a), (c, a, b), (c, b, a)]
+}

@@ -5,7 +5,11 @@ import PeerCacheTestTraits
 
 /// Tests schedules in which the voters change.
 @Suite(.parallel) struct SuccessionInterleavingTests {
-    let a = 0, b = 1, c = 2, d = 3, e = 4
+    let a = 0
+    let b = 1
+    let c = 2
+    let d = 3
+    let e = 4
 
     /// Returns a cluster in which `voters` (by default A, B and C) are voting and store the value 1. The other peers are not members yet.
     private func stage(_ peers: Int, _ mutant: QuorumScenario.Mutant? = nil, voters: [Int] = [0, 1, 2]) throws -> ScriptedQuorum {
@@ -91,7 +95,12 @@ import PeerCacheTestTraits
     @Test func sealedVoterReportsListOfPeerThatSealedIt() throws {
         try expectViolation(of: .openListsKept) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
-            let (a, b, c, d, e, f) = (order[0], order[1], order[5], order[2], order[3], order[4])
+            let a = order[0]
+            let b = order[1]
+            let c = order[5]
+            let d = order[2]
+            let e = order[3]
+            let f = order[4]
             var stage = try stage(6, mutant, voters: [a, b, c])
             stage.table([a, c, d, e])
             stage.settle([a, c, d, e], droppingSealsFrom: [c])
@@ -109,7 +118,10 @@ import PeerCacheTestTraits
     @Test func returningToSameMembersGivesDifferentPlacement() throws {
         try expectViolation(of: .idWithoutHistory) { mutant in
             let order = try ScriptedQuorum.order(of: 4)
-            let (a, b, c, d) = (order[0], order[1], order[3], order[2])
+            let a = order[0]
+            let b = order[1]
+            let c = order[3]
+            let d = order[2]
             var stage = try stage(4, mutant, voters: [a, b, c])
             stage.table([a, b, c, d], knownTo: [a, b, d])
             stage.settle([a, b, d])
@@ -142,7 +154,12 @@ import PeerCacheTestTraits
     /// it. D must not claim to have the writes of the earlier lists.
     @Test func nonVoterDoesNotVouchForEarlierLists() throws {
         let order = try ScriptedQuorum.order(of: 6)
-        let (a, b, c, d, e, f) = (order[0], order[1], order[2], order[3], order[4], order[5])
+        let a = order[0]
+        let b = order[1]
+        let c = order[2]
+        let d = order[3]
+        let e = order[4]
+        let f = order[5]
         var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), minimumPeers: 3)
         stage.table([c, d, f])
         stage.settle([c, d, f])
@@ -164,7 +181,10 @@ import PeerCacheTestTraits
     /// Peer B crashes before the joining peer D has received any data. Peers A and C together still have every write.
     @Test func slotStaysAvailableAfterOneCrashDuringJoin() throws {
         let order = try ScriptedQuorum.order(of: 4)
-        let (a, b, c, d) = (order[3], order[1], order[2], order[0])
+        let a = order[3]
+        let b = order[1]
+        let c = order[2]
+        let d = order[0]
         var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 4), minimumPeers: 3)
         stage.table([a, b, c])
         stage.settle([a, b, c])
@@ -185,7 +205,12 @@ import PeerCacheTestTraits
     /// quorum of the original five. They must therefore fetch all writes of the five-peer list before they vote in the three-peer list.
     @Test func smallerListInheritsAllWritesOfLargerList() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
-        let (a, b, c, d, e, f) = (0, 1, 2, 3, 4, 5)
+        let a = 0
+        let b = 1
+        let c = 2
+        let d = 3
+        let e = 4
+        let f = 5
         var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 6), quorumSizes: sizes, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
@@ -209,8 +234,16 @@ import PeerCacheTestTraits
     @Test func peerWithAllDataStillReportsListsInWhichItVoted() throws {
         let sizes = try #require(QuorumSizes(copies: 5, readFrom: 3, ackedBy: 3))
         let order = try ScriptedQuorum.order(of: 10)
-        let (p, q, r, s, t) = (order[0], order[1], order[2], order[3], order[4])
-        let (a, b, c, d, e) = (order[5], order[6], order[7], order[8], order[9])
+        let p = order[0]
+        let q = order[1]
+        let r = order[2]
+        let s = order[3]
+        let t = order[4]
+        let a = order[5]
+        let b = order[6]
+        let c = order[7]
+        let d = order[8]
+        let e = order[9]
         var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 10), quorumSizes: sizes, minimumPeers: 3)
         stage.table([a, b, c, d, e])
         stage.settle([a, b, c, d, e])
@@ -234,10 +267,17 @@ import PeerCacheTestTraits
     /// voter list.
     @Test func slotStaysAvailableWhenVoterReturnsAfterHandoff() throws {
         let order = try ScriptedQuorum.order(of: 6)
-        let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
+        let a = order[4]
+        let b = order[5]
+        let c = order[3]
+        let d = order[0]
+        let e = order[1]
+        let f = order[2]
         var stage = try stage(6, voters: [a, b, c])
         stage.table([a, b, d, e, f])
-        for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
+        for _ in 0..<2 {
+            stage.settle([a, b, d, e, f])
+        }
         #expect(stage.write(2, at: d, asking: [d, e]) == .done)
         stage.lose()
         #expect(stage.storedValue(a) == nil && stage.storedValue(b) == nil && stage.storedValue(c) == 1)
@@ -252,20 +292,29 @@ import PeerCacheTestTraits
     /// Peers A, B and C discard the slot, and later become its voters again. C is then partitioned, and D replaces C as a voter.
     @Test func slotStaysAvailableIfVotersDiscardedItEarlier() throws {
         let order = try ScriptedQuorum.order(of: 7)
-        let (a, b, c, d) = (order[3], order[4], order[5], order[6])
+        let a = order[3]
+        let b = order[4]
+        let c = order[5]
+        let d = order[6]
         var stage = try stage(7, voters: [a, b, c])
         var others = Array(order.prefix(3))
         stage.table(others + [a, b, c])
-        for _ in 0..<2 { stage.settle(others + [a, b, c]) }
+        for _ in 0..<2 {
+            stage.settle(others + [a, b, c])
+        }
         #expect(![a, b, c].contains { stage.storedValue($0) != nil })
         while let next = others.popLast() {
             stage.crash(next)
             stage.table(others + [a, b, c])
-            for _ in 0..<2 { stage.settle(others + [a, b, c]) }
+            for _ in 0..<2 {
+                stage.settle(others + [a, b, c])
+            }
         }
         #expect(stage.votes(a) && stage.votes(b) && stage.votes(c))
         stage.table([a, b, d])
-        for _ in 0..<2 { stage.settle([a, b, d]) }
+        for _ in 0..<2 {
+            stage.settle([a, b, d])
+        }
         #expect(stage.write(2, at: a, asking: [a, d]) == .done)
         stage.lose()
         stage.table([a, b, c, d])
@@ -278,13 +327,22 @@ import PeerCacheTestTraits
     /// Peers A, B and C are the voters. While C is partitioned, a new voter list takes over, and A and B crash. C then returns.
     @Test func slotStaysAvailableWhenLastVoterOfOldListReturns() throws {
         let order = try ScriptedQuorum.order(of: 6)
-        let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
+        let a = order[4]
+        let b = order[5]
+        let c = order[3]
+        let d = order[0]
+        let e = order[1]
+        let f = order[2]
         var stage = try stage(6, voters: [a, b, c])
         stage.table([a, b, d, e, f])
-        for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
+        for _ in 0..<2 {
+            stage.settle([a, b, d, e, f])
+        }
         #expect(stage.write(2, at: d, asking: [d, e]) == .done)
         stage.lose()
-        for crashed in [a, b, f] { stage.crash(crashed) }
+        for crashed in [a, b, f] {
+            stage.crash(crashed)
+        }
         stage.table([c, d, e])
         stage.settle([c, d, e])
         #expect(stage.votes(c) && stage.votes(d) && stage.votes(e))
@@ -296,22 +354,30 @@ import PeerCacheTestTraits
     /// slot. That voter is then partitioned while `three` takes over.
     @Test func slotStaysAvailableWhenPeerReportsDepartedSuccessors() throws {
         let order = try ScriptedQuorum.order(of: 9)
-        let (one, two, three) = (Array(order[3...5]), Array(order[0...2]), Array(order[6...8]))
+        let one = Array(order[3...5])
+        let two = Array(order[0...2])
+        let three = Array(order[6...8])
         var stage = try stage(9, voters: one)
         stage.table(one + two)
-        for _ in 0..<2 { stage.settle(one + two) }
+        for _ in 0..<2 {
+            stage.settle(one + two)
+        }
         #expect(!one.contains { stage.storedValue($0) != nil })
         // The other two voters of `one` crash. Then the voters of `two` crash one at a time.
         stage.crash(one[1])
         stage.crash(one[2])
         var members = two + three
         stage.table(members)
-        for _ in 0..<2 { stage.settle(members) }
+        for _ in 0..<2 {
+            stage.settle(members)
+        }
         for crashed in two {
             stage.crash(crashed)
             members.removeAll { $0 == crashed }
             stage.table(members)
-            for _ in 0..<2 { stage.settle(members) }
+            for _ in 0..<2 {
+                stage.settle(members)
+            }
         }
         #expect(three.allSatisfy { stage.votes($0) })
         #expect(stage.write(2, at: three[0], asking: three) == .done)
@@ -329,13 +395,20 @@ import PeerCacheTestTraits
     @Test func peerThatDiscardedSlotCountsOnlyTogetherWithItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
-            let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
+            let a = order[4]
+            let b = order[5]
+            let c = order[3]
+            let d = order[0]
+            let e = order[1]
+            let f = order[2]
             var stage = try stage(6, mutant, voters: [a, b, c])
             // Apply the placement twice. The second time, A and B learn only that D, E and F are all voting. After that, A and B have no
             // old voter list to report.
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
-                for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
+                for _ in 0..<2 {
+                    stage.settle([a, b, d, e, f])
+                }
             }
             #expect(stage.write(2, at: d, asking: [d, e]) == .done)
             stage.lose()
@@ -351,11 +424,18 @@ import PeerCacheTestTraits
     @Test func peerThatDiscardedSlotDoesNotVouchForItWhenSealedAgain() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 6)
-            let (a, b, c, d, e, f) = (order[4], order[5], order[3], order[0], order[1], order[2])
+            let a = order[4]
+            let b = order[5]
+            let c = order[3]
+            let d = order[0]
+            let e = order[1]
+            let f = order[2]
             var stage = try stage(6, mutant, voters: [a, b, c])
             for _ in 0..<2 {
                 stage.table([a, b, d, e, f])
-                for _ in 0..<2 { stage.settle([a, b, d, e, f]) }
+                for _ in 0..<2 {
+                    stage.settle([a, b, d, e, f])
+                }
             }
             #expect(stage.write(2, at: d, asking: [d, e]) == .done)
             stage.lose()
@@ -374,7 +454,9 @@ import PeerCacheTestTraits
     @Test func peerThatDiscardedSlotReportsItsSuccessors() throws {
         try expectViolation(of: .forgetsSuccessors) { mutant in
             let order = try ScriptedQuorum.order(of: 9)
-            let (one, two, three) = (Array(order[6...8]), Array(order[3...5]), Array(order[0...2]))
+            let one = Array(order[6...8])
+            let two = Array(order[3...5])
+            let three = Array(order[0...2])
             var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: 9), minimumPeers: 3, mutant: mutant)
             stage.table(one)
             stage.settle(one)
@@ -383,7 +465,9 @@ import PeerCacheTestTraits
             stage.settle(one + two, droppingSealsFrom: one)
             for _ in 0..<2 {
                 stage.table(two + three)
-                for _ in 0..<2 { stage.settle(two + three) }
+                for _ in 0..<2 {
+                    stage.settle(two + three)
+                }
             }
             #expect(stage.write(2, at: three[0], asking: three) == .done)
             stage.lose()
@@ -398,7 +482,12 @@ import PeerCacheTestTraits
     /// slot is that this takeover happened.
     @Test func clusterThatKnowsOfEarlierVotesDoesNotBootstrapAgain() throws {
         let order = try ScriptedQuorum.order(of: 6)
-        let (a, b, c, d, e, f) = (order[3], order[4], order[5], order[0], order[1], order[2])
+        let a = order[3]
+        let b = order[4]
+        let c = order[5]
+        let d = order[0]
+        let e = order[1]
+        let f = order[2]
         var stage = try stage(6, voters: [a, b, c])
         for _ in 0..<2 {
             stage.table([a, b, c, d, e, f])

@@ -26,7 +26,9 @@ import PeerCacheTestTraits
             var effects: [VoterMachine.Effect] = []
             clock += 1
             machine.handle(input, now: Instant(nanoseconds: 0, hlc: clock), into: &effects)
-            for case .call(let id, .seal(let seal), let peer) in effects { calls.append((id, seal, peer)) }
+            for case .call(let id, .seal(let seal), let peer) in effects {
+                calls.append((id, seal, peer))
+            }
         }
 
         /// Answers the oldest call to a peer.
@@ -35,12 +37,15 @@ import PeerCacheTestTraits
             handle(.answered(call.id, .sealed(answer(call.seal))))
         }
 
-        func callCount(to peer: PeerID) -> Int { calls.count { $0.peer == peer } }
+        func callCount(to peer: PeerID) -> Int {
+            calls.count { $0.peer == peer }
+        }
     }
 
     @Test func changedListsAreSentOnceThePendingSealIsAnswered() throws {
         var voter = try Voter()
-        let (fast, slow) = (voter.ids[1], voter.ids[2])
+        let fast = voter.ids[1]
+        let slow = voter.ids[2]
         for former in voter.ids[3...] {
             let list = VoterList(voters: [fast, slow, former])
             try voter.answer(from: fast) { SealResponse(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
@@ -52,12 +57,15 @@ import PeerCacheTestTraits
 
     @Test func listsAreDroppedAsSoonAsAllVotersAreKnownToVote() throws {
         var voter = try Voter()
-        let others = voter.ids[1...2], list = VoterList(voters: Array(voter.ids[0...2]))
+        let others = voter.ids[1...2]
+        let list = VoterList(voters: Array(voter.ids[0...2]))
         while let call = voter.calls.first(where: { !$0.seal.isQuery }) {
             try voter.answer(from: call.peer) { SealResponse(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
         }
         #expect(voter.machine.nonVotingCount == 0 && !voter.machine.lists[0].isEmpty)
-        for peer in others { try voter.answer(from: peer) { SealResponse(voting: $0.slots) } }
+        for peer in others {
+            try voter.answer(from: peer) { SealResponse(voting: $0.slots) }
+        }
         #expect(voter.machine.lists[0].isEmpty)
     }
 }

@@ -4,7 +4,9 @@ import PeerCacheTestTraits
 
 /// Tests schedules whose outcome depends on the voters' eviction watermarks. The voters are A, B and C.
 @Suite(.parallel) struct WatermarkInterleavingTests {
-    let a = 0, b = 1, c = 2
+    let a = 0
+    let b = 1
+    let c = 2
 
     /// Returns three voters that all store the value 1.
     private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> ScriptedQuorum {
@@ -109,7 +111,9 @@ import PeerCacheTestTraits
                 stage.table([a, b, x])
                 stage.settle([a, b, x])
                 _ = stage.get(at: b, from: [b, x])
-                if let violation = stage.violation { return violation }
+                if let violation = stage.violation {
+                    return violation
+                }
             }
             return nil
         }

@@ -4,7 +4,9 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct DirtyBucketsTests {
-    private func buckets(_ indices: Int...) -> BucketSet { BucketSet(indices.compactMap { BucketIndex(index: $0) }) }
+    private func buckets(_ indices: Int...) -> BucketSet {
+        BucketSet(indices.compactMap { BucketIndex(index: $0) })
+    }
 
     @Test func bucketSetRoundTripsAndSupportsSetOperations() throws {
         var set = buckets(0, 7, 8, 4_711, BucketIndex.count - 1)
@@ -58,11 +60,15 @@ import PeerCacheTestTraits
     @Test func replicatedWritesAreTrackedFor15SecondsOrWhileRegionIsUnreachable() throws {
         var recent = RecentReplicatedWrites()
         recent.tick(at: 100_000, keepsRecords: false)
-        let bucket = try #require(BucketIndex(index: 5)), slot = try #require(Slot(index: 0)), owner = PeerID(high: 0, low: 1)
+        let bucket = try #require(BucketIndex(index: 5))
+        let slot = try #require(Slot(index: 0))
+        let owner = PeerID(high: 0, low: 1)
         recent.insert(bucket)
         #expect(recent.takeBucketsOfDepartedOwners { _ in true }.isEmpty)
         recent.moved(slot, from: owner)
-        for time in stride(from: Int64(100_100), to: 300_000, by: 100) { recent.tick(at: time, keepsRecords: true) }
+        for time in stride(from: Int64(100_100), to: 300_000, by: 100) {
+            recent.tick(at: time, keepsRecords: true)
+        }
         recent.tick(at: 314_000, keepsRecords: false)
         #expect(recent.takeBucketsOfDepartedOwners { $0 != owner }.isEmpty)
         recent.tick(at: 315_000, keepsRecords: false)

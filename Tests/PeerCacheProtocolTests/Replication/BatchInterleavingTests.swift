@@ -11,19 +11,25 @@ import Testing
     private let key: TestKey
 
     init() throws {
-        (source, target) = (try StoreFixture(), try StoreFixture())
+        source = try StoreFixture()
+        target = try StoreFixture()
         key = source.key("k")
     }
 
     private func page(_ fixture: StoreFixture) throws -> [UInt8] {
         try #require(
-            fixture.store.transferBatch(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in Array("users".utf8) })
+            fixture.store.transferBatch(PullRequest(slots: [fixture.slot], bucket: 0), now: StoreFixture.now) { _ in Array("users".utf8) }
+        )
     }
 
     private var context: BatchContext {
         BatchContext(
-            cache: { [cache = target.cache] _ in cache }, isReplica: { _, _ in true }, hash: { [hash = key.id.hash] _, _ in hash },
-            accepts: { _ in true }, now: StoreFixture.now)
+            cache: { [cache = target.cache] _ in cache },
+            isReplica: { _, _ in true },
+            hash: { [hash = key.id.hash] _, _ in hash },
+            accepts: { _ in true },
+            now: StoreFixture.now
+        )
     }
 
     private func merge(_ page: [UInt8], isPossiblyStale: Bool = false) throws {
@@ -75,7 +81,8 @@ import Testing
     /// The former owner's clock is ahead. The new owner advances its own clock to the reading that the former owner reports. The new
     /// owner's writes therefore get higher stamps than the former owner's.
     @Test func newOwnerMergesFormerOwnersClockBeforeFirstStamp() {
-        var former = HybridLogicalClock(), next = HybridLogicalClock()
+        var former = HybridLogicalClock()
+        var next = HybridLogicalClock()
         let wall = StoreFixture.milliseconds
         let before = Stamp(clock: former.nextReading(above: 0, wallMilliseconds: wall + 400), origin: 2)
         _ = next.merge(former.reading(wallMilliseconds: wall + 400), wallMilliseconds: wall, offsetMillisecondsMax: 10_000)

@@ -11,11 +11,14 @@ import Testing
     private let key: TestKey
 
     init() throws {
-        (source, target) = (try StoreFixture(), try StoreFixture())
+        source = try StoreFixture()
+        target = try StoreFixture()
         key = source.key("k")
     }
 
-    private func stamp(_ milliseconds: Int) -> Stamp { StoreFixture.stamp(milliseconds) }
+    private func stamp(_ milliseconds: Int) -> Stamp {
+        StoreFixture.stamp(milliseconds)
+    }
 
     /// Returns another key in the same bucket as `key`. A transfer batch lists these keys in ascending order of `number`.
     private func neighbour(_ number: UInt8) -> TestKey {
@@ -26,21 +29,33 @@ import Testing
     ///   - now: The target's time.
     ///   - fetch: Runs when the driver would fetch the deferred values.
     private func transfer(
-        _ mode: BatchMode, isReloadable: Bool = false, now: Tick = StoreFixture.now, meanwhile: () -> Void = {}, fetch: () -> Void = {}
+        _ mode: BatchMode,
+        isReloadable: Bool = false,
+        now: Tick = StoreFixture.now,
+        meanwhile: () -> Void = {},
+        fetch: () -> Void = {}
     ) throws {
-        let request = PullRequest(slots: [source.slot], bucket: 0), caches = [(index: target.cache, copies: 2, ackedBy: 1)]
-        if mode.isReplacement { target.store.apply(.beginReplacement, to: target.slot, caches: caches) }
+        let request = PullRequest(slots: [source.slot], bucket: 0)
+        let caches = [(index: target.cache, copies: 2, ackedBy: 1)]
+        if mode.isReplacement {
+            target.store.apply(.beginReplacement, to: target.slot, caches: caches)
+        }
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { _ in [0] })
         meanwhile()
         let context = BatchContext(
-            cache: { [cache = target.cache] _ in cache }, isReplica: { _, _ in true },
-            hash: { _, bytes in (UInt8(String(decoding: bytes, as: UTF8.self)).map(neighbour) ?? key).id.hash }, accepts: { _ in true },
-            now: now)
+            cache: { [cache = target.cache] _ in cache },
+            isReplica: { _, _ in true },
+            hash: { _, bytes in (UInt8(String(decoding: bytes, as: UTF8.self)).map(neighbour) ?? key).id.hash },
+            accepts: { _ in true },
+            now: now
+        )
         let result = try page.withUnsafeBytes {
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
         fetch()
-        for floor in result.watermarks { target.store.raiseWatermark(floor) }
+        for floor in result.watermarks {
+            target.store.raiseWatermark(floor)
+        }
         target.store.apply(.endReplacement, to: target.slot, caches: caches)
     }
 
@@ -52,7 +67,9 @@ import Testing
     }
 
     @Test(arguments: [1, 100] as [UInt8]) func entriesThatExpireInTransitRejectNoOthers(count: UInt8) throws {
-        for number in 0..<count { source.apply(neighbour(number), stamp(20), ttl: .seconds(1)) }
+        for number in 0..<count {
+            source.apply(neighbour(number), stamp(20), ttl: .seconds(1))
+        }
         source.apply(neighbour(count), stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
         #expect(target.storedInfo(neighbour(0)) == nil && target.storedInfo(neighbour(count))?.stamp == stamp(5))
@@ -69,7 +86,9 @@ import Testing
 
     @Test func manyDropsDuringReplacementStillRejectTheirOlderEntries() throws {
         let keys = (0..<100).map(neighbour)
-        for key in keys { source.apply(key, stamp(5)) }
+        for key in keys {
+            source.apply(key, stamp(5))
+        }
         try transfer(.replace(keepingSince: stamp(100).clock)) {
             for (index, key) in keys.enumerated() {
                 target.apply(key, stamp(101 + index))
@@ -103,11 +122,24 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func divergedPeerSkipsVersionedEntryOnlyAfterAnInvalidation(isInvalidated: Bool) throws {
-        for fixture in [source, target] { fixture.store.setVersioned(fixture.cache) }
+        for fixture in [source, target] {
+            fixture.store.setVersioned(fixture.cache)
+        }
         source.apply(key, stamp(5))
-        if isInvalidated { target.applyTombstone(key, stamp(20)) } else { target.store.raiseWatermark(of: key.id.bucket, to: stamp(20)) }
+        if isInvalidated {
+            target.applyTombstone(key, stamp(20))
+        } else {
+            target.store.raiseWatermark(of: key.id.bucket, to: stamp(20))
+        }
         // A later step of the same takeover may offer the entry again.
-        try transfer(.replaceDiverged(since: stamp(10).clock), fetch: { if isInvalidated { target.apply(key, stamp(5)) } })
+        try transfer(
+            .replaceDiverged(since: stamp(10).clock),
+            fetch: {
+                if isInvalidated {
+                    target.apply(key, stamp(5))
+                }
+            }
+        )
         #expect((target.storedInfo(key) == nil) == isInvalidated)
     }
 
@@ -167,7 +199,9 @@ import Testing
         source.apply(key, stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock)) {
             target.apply(key, stamp(101))
-            if isEvicted { _ = target.drop(key) }
+            if isEvicted {
+                _ = target.drop(key)
+            }
         }
         #expect(target.storedInfo(key)?.stamp == (isEvicted ? nil : stamp(101)))
     }
@@ -184,10 +218,16 @@ import Testing
     /// Merges the data of two groups of peers, an established group and a diverged group. If `establishedIsLocal` is true, the target
     /// belongs to the established group. Otherwise, the source does. Returns the target's resulting entry.
     private func mergeGroups(
-        establishedIsLocal: Bool, isReloadable: Bool = false, _ write: (_ established: StoreFixture, _ diverged: StoreFixture) -> Void
+        establishedIsLocal: Bool,
+        isReloadable: Bool = false,
+        _ write: (_ established: StoreFixture, _ diverged: StoreFixture) -> Void
     ) throws -> EntryInfo? {
         let since = stamp(10).clock
-        if establishedIsLocal { write(target, source) } else { write(source, target) }
+        if establishedIsLocal {
+            write(target, source)
+        } else {
+            write(source, target)
+        }
         try transfer(establishedIsLocal ? .mergeDiverged(since: since) : .replaceDiverged(since: since), isReloadable: isReloadable)
         return target.storedInfo(key)
     }
@@ -198,7 +238,11 @@ import Testing
             established.apply(key, stamp(5))
             diverged.apply(key, stamp(20))
         }
-        if isReloadable { #expect(entry?.isTombstone == true) } else { #expect(entry?.stamp == stamp(5)) }
+        if isReloadable {
+            #expect(entry?.isTombstone == true)
+        } else {
+            #expect(entry?.stamp == stamp(5))
+        }
     }
 
     @Test(arguments: [false, true]) func earlierDivergedValueDoesNotInvalidateEstablishedOne(establishedIsLocal: Bool) throws {
@@ -212,13 +256,23 @@ import Testing
     /// The diverged group writes last. Its value wins unless it has a lower source version than the established value, which has version 5.
     @Test(arguments: [(false, false), (false, true), (true, false), (true, true)], [4, 5, 6] as [UInt64])
     func higherSourceVersionWinsMerge(setup: (establishedIsLocal: Bool, isReloadable: Bool), divergedVersion: UInt64) throws {
-        for fixture in [source, target] { fixture.store.setVersioned(fixture.cache) }
+        for fixture in [source, target] {
+            fixture.store.setVersioned(fixture.cache)
+        }
         let entry = try mergeGroups(establishedIsLocal: setup.establishedIsLocal, isReloadable: setup.isReloadable) {
-            established, diverged in
+            established,
+            diverged in
             for (fixture, version, time) in [(established, 5, 5), (diverged, divergedVersion, 20)] {
                 let value = withUnsafeBytes(of: version.bigEndian) { Array($0) }
                 _ = fixture.store.apply(
-                    key.id, key.bytes, value: value, stamp: stamp(time), ttl: nil, kind: .explicit, now: StoreFixture.now)
+                    key.id,
+                    key.bytes,
+                    value: value,
+                    stamp: stamp(time),
+                    ttl: nil,
+                    kind: .explicit,
+                    now: StoreFixture.now
+                )
             }
         }
         #expect(entry?.stamp == stamp(divergedVersion < 5 ? 5 : 20) && entry?.isTombstone == false)

@@ -10,13 +10,15 @@ import Testing
 @Suite(.parallel) struct CacheWatermarkTransferTests {
     private let (source, target): (StoreFixture, StoreFixture)
     /// A cache with few replicas, and a cache with many replicas. The source and the target have each registered both caches.
-    private let few = CacheIndex(0), many: CacheIndex
+    private let few = CacheIndex(0)
+    private let many: CacheIndex
     /// `key` belongs to the cache `few`, and `other` belongs to the cache `many`. The two keys are in the same bucket.
     private let key: TestKey
     private let other: TestKey
 
     init() throws {
-        (source, target) = (try StoreFixture(), try StoreFixture())
+        source = try StoreFixture()
+        target = try StoreFixture()
         many = try source.store.register("many")
         let targetIndex = try target.store.register("many")
         #expect(targetIndex == many && source.cache == few)
@@ -31,7 +33,9 @@ import Testing
         var number = 0
         while true {
             let other = fixture.key("\(name) \(number)")
-            if other.id.bucket == key.id.bucket { return other }
+            if other.id.bucket == key.id.bucket {
+                return other
+            }
             number += 1
         }
     }
@@ -45,9 +49,13 @@ import Testing
         let request = PullRequest(slots: [source.slot], bucket: 0)
         let page = try #require(source.store.transferBatch(request, now: StoreFixture.now) { $0 == CacheIndex(0) ? [0] : [1] })
         let context = BatchContext(
-            cache: { $0.first.map { CacheIndex(UInt16($0)) } }, isReplica: { _, _ in true },
+            cache: { $0.first.map { CacheIndex(UInt16($0)) } },
+            isReplica: { _, _ in true },
             isSourceAuthoritative: { cache, _ in isConcerned(cache) },
-            hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 }, accepts: { _ in true }, now: StoreFixture.now)
+            hash: { publicHash(String(decoding: $1, as: UTF8.self)) >> 14 },
+            accepts: { _ in true },
+            now: StoreFixture.now
+        )
         let result = try page.withUnsafeBytes { try target.store.merge($0, request: request, isPossiblyStale: true, context) }
         #expect(result.refused == 0)
     }
@@ -70,7 +78,9 @@ import Testing
         target.store.beginTransfer(target.slot, [few, many])
         source.apply(key, StoreFixture.stamp(10))
         #expect(source.drop(key))
-        if hasOldEntry { target.apply(key, StoreFixture.stamp(5)) }
+        if hasOldEntry {
+            target.apply(key, StoreFixture.stamp(5))
+        }
         target.apply(other, StoreFixture.stamp(5))
         try mergeBatch()
         #expect(target.storedInfo(key) == nil && target.storedInfo(other) != nil)

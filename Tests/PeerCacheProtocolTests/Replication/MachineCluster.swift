@@ -5,7 +5,8 @@ import PeerCacheProtocol
 /// treated as if it had entries.
 struct MachineCluster {
     struct Call {
-        var from: Int, to: Int
+        var from: Int
+        var to: Int
         var id: ReplicaMachine.CallID
         var question: ReplicaMachine.Request
     }
@@ -30,14 +31,22 @@ struct MachineCluster {
         machines = ids.map { ReplicaMachine(me: $0) }
         availabilities = Array(repeating: Array(repeating: .owner, count: Slot.count), count: peers)
         self.copies = copies
-        for peer in 0..<peers { handle(.leaseStatus(.held), at: peer) }
+        for peer in 0..<peers {
+            handle(.leaseStatus(.held), at: peer)
+        }
     }
 
-    func availability(of slot: Slot, at peer: Int) -> SlotAvailability { availabilities[peer][slot.index] }
+    func availability(of slot: Slot, at peer: Int) -> SlotAvailability {
+        availabilities[peer][slot.index]
+    }
 
-    func slots(ownedBy peer: Int) -> [Slot] { Slot.all.filter { placement.owner(of: $0) == ids[peer] } }
+    func slots(ownedBy peer: Int) -> [Slot] {
+        Slot.all.filter { placement.owner(of: $0) == ids[peer] }
+    }
 
-    func servedCount(at peer: Int) -> Int { availabilities[peer].count { $0 == .owner } }
+    func servedCount(at peer: Int) -> Int {
+        availabilities[peer].count { $0 == .owner }
+    }
 
     mutating func handle(_ input: ReplicaMachine.Input, at peer: Int) {
         var effects: [ReplicaMachine.Effect] = []
@@ -48,8 +57,12 @@ struct MachineCluster {
 
     private mutating func perform(_ effects: [ReplicaMachine.Effect], at peer: Int) {
         for effect in effects {
-            if case .store(_, let change) = effect { changes.append((peer, change)) }
-            if case .publish(let slot, let availability) = effect { availabilities[peer][slot.index] = availability }
+            if case .store(_, let change) = effect {
+                changes.append((peer, change))
+            }
+            if case .publish(let slot, let availability) = effect {
+                availabilities[peer][slot.index] = availability
+            }
             if case .call(let id, let question, let to) = effect, let to = ids.firstIndex(of: to) {
                 calls.append(Call(from: peer, to: to, id: id, question: question))
             }
@@ -59,7 +72,8 @@ struct MachineCluster {
     /// Builds a placement of the peers in `placed`, and delivers it to those peers and to the peers in `leaving`. Peers with higher numbers
     /// have later start times.
     mutating func setPlacement(_ placed: [Int], leaving: [Int] = [], voters: Int = 0) throws {
-        let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }, present = (placed + leaving).sorted()
+        let members = placed.map { PlacementMember(id: ids[$0], started: UInt64($0 + 1)) }
+        let present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)
         for peer in present {
             handle(.placement(placement, present: present.filter { $0 != peer }.map { ids[$0] }, copies: copies, voters: voters), at: peer)
@@ -70,7 +84,9 @@ struct MachineCluster {
     mutating func run(seconds: Int64 = 1, where isDelivered: (Call) -> Bool = { _ in true }) {
         for _ in 0..<seconds * 10 {
             now += 100_000_000
-            for peer in machines.indices where !unresponsive.contains(peer) { handle(.tick, at: peer) }
+            for peer in machines.indices where !unresponsive.contains(peer) {
+                handle(.tick, at: peer)
+            }
             while let index = calls.firstIndex(where: { unresponsive.isDisjoint(with: [$0.from, $0.to]) && isDelivered($0) }) {
                 let call = calls.remove(at: index)
                 handle(.answered(call.id, answer(call)), at: call.from)
@@ -82,7 +98,9 @@ struct MachineCluster {
         switch call.question {
         case .report(let slots, let digest), .missed(let slots, let digest):
             guard machines[call.to].digest == digest else { return .placementMismatch }
-            if case .missed = call.question { handle(.missed(slots, reportedBy: ids[call.from]), at: call.to) }
+            if case .missed = call.question {
+                handle(.missed(slots, reportedBy: ids[call.from]), at: call.to)
+            }
             var effects: [ReplicaMachine.Effect] = []
             let answer = machines[call.to].answer(to: slots, of: ids[call.from], isEmpty: { _ in false }, into: &effects)
             perform(effects, at: call.to)
@@ -91,12 +109,20 @@ struct MachineCluster {
             guard machines[call.to].digest == digest else { return .placementMismatch }
             pages.append((call.to, call.from, request.slots, machines[call.from].batchModes(of: call.id)))
             return .pulled(slots: request.slots.count, next: 0, bytes: 100)
-        case .compare: return .differ([])
-        case .repair: return .repaired(bytes: 0)
+        case .compare:
+            return .differ([])
+        case .repair:
+            return .repaired(bytes: 0)
         }
     }
 }
 
 extension MachineCluster.Call {
-    var isPull: Bool { if case .pull = question { true } else { false } }
+    var isPull: Bool {
+        if case .pull = question {
+            true
+        } else {
+            false
+        }
+    }
 }

@@ -7,7 +7,9 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct OwnershipLeaseTests {
     private static let second: Int64 = 1_000_000_000
 
-    private func id(_ number: Int) -> PeerID { PeerID(high: UInt64(number), low: UInt64(number)) }
+    private func id(_ number: Int) -> PeerID {
+        PeerID(high: UInt64(number), low: UInt64(number))
+    }
 
     /// Returns a view with members 1 to `count`. The members in `departed` are dead with the given `cause`. If `cause` is `nil`, they have
     /// left gracefully instead.
@@ -32,7 +34,9 @@ import PeerCacheTestTraits
     private func renew(_ lease: inout OwnershipLease, by voters: [Int], during seconds: ClosedRange<Int64>) {
         for second in seconds {
             lease.tick(now: second * Self.second)
-            for voter in voters { lease.renew(by: id(voter), sentAt: second * Self.second, now: second * Self.second) }
+            for voter in voters {
+                lease.renew(by: id(voter), sentAt: second * Self.second, now: second * Self.second)
+            }
         }
     }
 
@@ -76,7 +80,9 @@ import PeerCacheTestTraits
         renew(&lease, by: [], during: 3...7)
         #expect(lease.lostPartner(now: 7 * Self.second)?.unresponsiveFor == 5 * Self.second)
         let resumedAt = (isSuspended ? 8 : 30) * Self.second
-        if isSuspended { lease.discardRenewals(suspendedFor: 20 * Self.second, now: resumedAt) }
+        if isSuspended {
+            lease.discardRenewals(suspendedFor: 20 * Self.second, now: resumedAt)
+        }
         #expect(lease.lostPartner(now: resumedAt)?.unresponsiveFor == 0)
         lease.tick(now: resumedAt)
         #expect(lease.lostPartner(now: resumedAt + Self.second)?.unresponsiveFor == Self.second)
@@ -130,9 +136,19 @@ import PeerCacheTestTraits
         #expect((lease.validUntil <= test.pause * Self.second) == test.isNoticed)
         lease.tick(now: test.pause * Self.second)
         #expect(
-            (lease.validUntil <= test.pause * Self.second) == test.isNoticed, "the lease stays invalid until the machine has been notified")
+            (lease.validUntil <= test.pause * Self.second) == test.isNoticed,
+            "the lease stays invalid until the machine has been notified"
+        )
         let inputs = lease.pendingChange?.inputs ?? []
-        #expect(inputs.contains { if case .resumed = $0 { true } else { false } } == test.isNoticed)
+        #expect(
+            inputs.contains {
+                if case .resumed = $0 {
+                    true
+                } else {
+                    false
+                }
+            } == test.isNoticed
+        )
     }
 
     @Test func singleInstanceIsUnaffectedByPause() throws {
@@ -142,7 +158,9 @@ import PeerCacheTestTraits
         #expect(lease.pendingChange == nil && lease.validUntil > 1_000 * Self.second)
     }
 
-    @Test func largeClusterHasBoundedVoters() { #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters) }
+    @Test func largeClusterHasBoundedVoters() {
+        #expect(joined(100, of: 100).voters.count == OwnershipLease.maxVoters)
+    }
 
     @Test func suspensionEndsLease() {
         var lease = joined(3, of: 3)

@@ -41,7 +41,8 @@ import PeerCacheTestTraits
         var cluster = try settled(1, copies: [1])
         try cluster.setPlacement([0, 1])
         cluster.run { !$0.isPull }
-        let background = cluster.calls.map(\.id), slot = try #require(cluster.slots(ownedBy: 1).last)
+        let background = cluster.calls.map(\.id)
+        let slot = try #require(cluster.slots(ownedBy: 1).last)
         cluster.handle(.demand(SlotSet([slot])), at: 1)
         cluster.run { !background.contains($0.id) }
         #expect(cluster.availability(of: slot, at: 1) == .owner)
@@ -52,7 +53,8 @@ import PeerCacheTestTraits
         var cluster = try settled(1, copies: [1])
         try cluster.setPlacement([0, 1])
         cluster.run { !$0.isPull }
-        let background = cluster.calls.map(\.id), slots = cluster.slots(ownedBy: 1)
+        let background = cluster.calls.map(\.id)
+        let slots = cluster.slots(ownedBy: 1)
         func deliverUrgentCall() {
             let urgent = cluster.calls.map(\.id).filter { !background.contains($0) }
             cluster.run { urgent.contains($0.id) }
@@ -177,7 +179,13 @@ import PeerCacheTestTraits
         }
         try cluster.setPlacement([0, 1])
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
-        cluster.run { if case .missed = $0.question { true } else { false } }
+        cluster.run {
+            if case .missed = $0.question {
+                true
+            } else {
+                false
+            }
+        }
         cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run(seconds: 5)
         #expect(cluster.pages.first { $0.to == 0 && $0.modes[slot] != nil }?.modes[slot]?.isReplacement == true)
@@ -216,7 +224,8 @@ import PeerCacheTestTraits
 
     @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
         var cluster = try settled(2, copies: [2])
-        let (pausedSlot, otherSlot) = (try #require(cluster.slots(ownedBy: 0).first), try #require(cluster.slots(ownedBy: 1).first))
+        let pausedSlot = try #require(cluster.slots(ownedBy: 0).first)
+        let otherSlot = try #require(cluster.slots(ownedBy: 1).first)
         cluster.unresponsive = [0]
         try cluster.setPlacement([1])
         cluster.handle(.leaseStatus(.heldInIsolation), at: 1)
@@ -228,22 +237,37 @@ import PeerCacheTestTraits
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
         #expect(
             !cluster.pages.contains { $0.to == 1 && $0.modes[otherSlot] != nil },
-            "data from the paused peer must not overwrite a later write")
+            "data from the paused peer must not overwrite a later write"
+        )
         for slot in [pausedSlot, otherSlot] {
-            #expect(cluster.pages.contains { if $0.to == 0, case .replace = $0.modes[slot] { true } else { false } })
+            #expect(
+                cluster.pages.contains {
+                    if $0.to == 0, case .replace = $0.modes[slot] {
+                        true
+                    } else {
+                        false
+                    }
+                }
+            )
         }
     }
 
     @Test func displacedReplicaKeepsItsCopyUntilSuccessorHasCopiedSlot() throws {
         var cluster = try settled(3, copies: [1, 2])
-        let before = cluster.placement, owned = cluster.slots(ownedBy: 2).count
+        let before = cluster.placement
+        let owned = cluster.slots(ownedBy: 2).count
         cluster.changes = []
         try cluster.setPlacement([0, 1], leaving: [2])
         let replicaSlots = Slot.all.count { before.peers(of: $0, copies: 2).last == cluster.ids[2] }
-        let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }, ids = cluster.ids
+        let owner = { [placement = cluster.placement] (slot: Slot) in placement.owner(of: slot) }
+        let ids = cluster.ids
         // Deliver an owner's requests to fetch slots, but hold back those of the other replicas.
         cluster.run(seconds: 2) { call in
-            if case .pull(let request, _, _) = call.question { request.slots.allSatisfy { owner($0) == ids[call.from] } } else { true }
+            if case .pull(let request, _, _) = call.question {
+                request.slots.allSatisfy { owner($0) == ids[call.from] }
+            } else {
+                true
+            }
         }
         #expect(cluster.machines[2].pendingHandoffCount == replicaSlots + owned)
         #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
@@ -281,7 +305,8 @@ import PeerCacheTestTraits
         try cluster.setPlacement([1])
         try cluster.setPlacement([0, 1])
         cluster.run()
-        let unmoved = try #require(cluster.slots(ownedBy: 0).first), moved = try #require(cluster.slots(ownedBy: 1).first)
+        let unmoved = try #require(cluster.slots(ownedBy: 0).first)
+        let moved = try #require(cluster.slots(ownedBy: 1).first)
         #expect(cluster.pages.compactMap { $0.modes[unmoved] } == [.mergeDiverged(since: 2)])
         #expect(cluster.pages.compactMap { $0.modes[moved] } == [.replaceDiverged(since: 2)])
     }
@@ -305,7 +330,8 @@ import PeerCacheTestTraits
     }
 
     @Test func unansweredRepairIsRetried() throws {
-        var cluster = try settled(2, copies: [2]), repairs = 0
+        var cluster = try settled(2, copies: [2])
+        var repairs = 0
         let bucket = try #require(cluster.slots(ownedBy: 0).first.flatMap { BucketIndex.all(of: $0).first })
         for _ in 0..<Int(ReplicaConfiguration().repairCycle / .seconds(1)) + 20 where repairs < 2 {
             cluster.run { _ in false }
@@ -322,12 +348,15 @@ import PeerCacheTestTraits
     }
 
     @Test func antiEntropyComparesEveryPairOfVoters() throws {
-        var cluster = MachineCluster(peers: 4, copies: []), compared: [Slot: Set<[PeerID]>] = [:]
+        var cluster = MachineCluster(peers: 4, copies: [])
+        var compared: [Slot: Set<[PeerID]>] = [:]
         try cluster.setPlacement([0, 1, 2, 3], voters: 3)
         let ids = cluster.ids
         cluster.run(seconds: ReplicaConfiguration().repairCycle.components.seconds + 1) { call in
             guard case .compare(let buckets) = call.question else { return true }
-            for bucket in buckets { Slot(index: bucket.slot).map { _ = compared[$0, default: []].insert([ids[call.from], ids[call.to]]) } }
+            for bucket in buckets {
+                Slot(index: bucket.slot).map { _ = compared[$0, default: []].insert([ids[call.from], ids[call.to]]) }
+            }
             return true
         }
         for slot in Slot.all {

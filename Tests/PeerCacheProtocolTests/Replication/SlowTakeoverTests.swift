@@ -15,7 +15,8 @@ import PeerCacheTestTraits
         cluster.pages = []
         cluster.unresponsive = [2]
         try cluster.setPlacement([0, 1])
-        let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) }), replica = 1 - successor
+        let successor = try #require(cluster.ids.firstIndex { $0 == cluster.placement.owner(of: slot) })
+        let replica = 1 - successor
 
         cluster.run(seconds: 5) { $0.to != replica || (reportsInTime && !$0.isPull) }
         #expect(cluster.availability(of: slot, at: successor) == .unavailable)
@@ -34,7 +35,9 @@ import PeerCacheTestTraits
         cluster.run { !$0.isPull }
         var batches = 0
         cluster.run { call in
-            if call.isPull { batches += 1 }
+            if call.isPull {
+                batches += 1
+            }
             return !call.isPull || batches <= 100
         }
         try #require(cluster.machines[1...3].allSatisfy { $0.unsettledCount > 0 })
@@ -42,7 +45,9 @@ import PeerCacheTestTraits
         try cluster.setPlacement([1, 2, 3, 4], leaving: [0])
         var requests = 0
         cluster.run(seconds: 2) { call in
-            if call.from == 4 { requests += 1 }
+            if call.from == 4 {
+                requests += 1
+            }
             return true
         }
         #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })

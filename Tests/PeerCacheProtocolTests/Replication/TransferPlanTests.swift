@@ -4,7 +4,9 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct TransferPlanTests {
-    private let me = PeerID(high: 9, low: 9), a = PeerID(high: 1, low: 1), b = PeerID(high: 2, low: 2)
+    private let me = PeerID(high: 9, low: 9)
+    private let a = PeerID(high: 1, low: 1)
+    private let b = PeerID(high: 2, low: 2)
     private let lastOwner = SlotCopy(origin: 10, term: 100, isComplete: true, isLastOwner: true)
 
     private var blank: SlotCopy {
@@ -126,11 +128,16 @@ import PeerCacheTestTraits
     @Test func reportSurvivesEncodingAndRejectsTruncation() throws {
         var flagged = replica(rank: 3)
         flagged.isStale = true
-        (flagged.previousTerm, flagged.isEmpty, flagged.isServing, flagged.hasLaggingReplica) = (7, true, true, true)
+        flagged.previousTerm = 7
+        flagged.isEmpty = true
+        flagged.isServing = true
+        flagged.hasLaggingReplica = true
         let report = SlotReport(origin: 10, slots: SlotSet(Slot.all)) { [nil, lastOwner, flagged][$0.index % 3] }
         let bytes = report.bytes
         #expect(try bytes.withUnsafeBytes { try SlotReport($0) } == report)
-        for count in [0, 9, 30, bytes.count - 1] { #expect(bytes.prefix(count).withUnsafeBytes { try? SlotReport($0) } == nil) }
+        for count in [0, 9, 30, bytes.count - 1] {
+            #expect(bytes.prefix(count).withUnsafeBytes { try? SlotReport($0) } == nil)
+        }
         #expect((bytes + [0, 0, 3, 0]).withUnsafeBytes { try? SlotReport($0) } == nil, "there is no third replica")
     }
 }

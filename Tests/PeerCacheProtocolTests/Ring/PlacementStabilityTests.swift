@@ -82,17 +82,27 @@ private struct Change {
         let without = try Placement.build(members: members.filter { $0.id != id }, digest: 2, ranks: copies)
         let index = try #require(with.index(of: id))
         // Removing the peer shifts the later indices down by one.
-        func rename(_ peer: UInt16) -> Int { Int(peer) < index ? Int(peer) : Int(peer) + 1 }
+        func rename(_ peer: UInt16) -> Int {
+            Int(peer) < index ? Int(peer) : Int(peer) + 1
+        }
         var owned = 0.0
         for slot in Slot.all {
             let before = with.peerIndices(of: slot, copies: copies).map { Int($0) }
             let after = without.peerIndices(of: slot, copies: copies).map(rename)
-            if before[0] != after[0] { moved += 1 }
+            if before[0] != after[0] {
+                moved += 1
+            }
             guard before[0] == index else { continue }
             owned += 1
-            if after[0] == before[1] { promoted += 1 }
-            if after.contains(before[1]) { replicaRetained += 1 }
-            if before.contains(after[0]) { keptByPreviousOwner += 1 }
+            if after[0] == before[1] {
+                promoted += 1
+            }
+            if after.contains(before[1]) {
+                replicaRetained += 1
+            }
+            if before.contains(after[0]) {
+                keptByPreviousOwner += 1
+            }
         }
         moved *= Double(members.count) / Double(Slot.count)
         promoted /= owned
@@ -112,7 +122,12 @@ extension Placement {
 
 extension PlacementMember {
     /// Returns members with random IDs and weights, spread evenly over the zones.
-    static func random(_ count: Int, zones: Int = 1, weights: ClosedRange<Int> = 1...1, from random: inout SeededRandom)
+    static func random(
+        _ count: Int,
+        zones: Int = 1,
+        weights: ClosedRange<Int> = 1...1,
+        from random: inout SeededRandom
+    )
         -> [PlacementMember]
     {
         (0..<count).map { number in

@@ -111,7 +111,9 @@ import PeerCacheTestTraits
             for (member, count) in zip(placement.members, placement.slotCounts(rank: rank)) {
                 let fair = Double(Slot.count * member.weight) / Double(total)
                 #expect(Double(count) <= (1.05 * fair).rounded(.up), "seed 16, rank \(rank)")
-                if rank == 0 { #expect(Double(count) >= 0.9 * fair, "seed 16") }
+                if rank == 0 {
+                    #expect(Double(count) >= 0.9 * fair, "seed 16")
+                }
             }
         }
     }
@@ -120,7 +122,9 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: 17)
         for weights in [[Int.max, .min, -1, 1, 1], [1000, 1, 1, 1], [0, 0], [1, 0]] {
             var members = PlacementMember.random(weights.count, from: &random)
-            for index in members.indices { members[index].weight = weights[index] }
+            for index in members.indices {
+                members[index].weight = weights[index]
+            }
             let placement = try Placement.build(members: members, digest: 1, ranks: 3)
             #expect(placement.ranks == min(3, weights.count { $0 > 0 }))
             for (member, slotCount) in zip(placement.members, placement.replicaSlotCounts(copies: 7)) where member.weight <= 0 {
@@ -142,7 +146,9 @@ import PeerCacheTestTraits
                 Issue.record("slot \(slot.index)")
                 return
             }
-            if placement.isReplica(0, of: slot, copies: 2) { slotsOfFirst += 1 }
+            if placement.isReplica(0, of: slot, copies: 2) {
+                slotsOfFirst += 1
+            }
         }
         #expect(slotsOfFirst == placement.replicaSlotCounts(copies: 2)[0])
         #expect(placement.members.indices.allSatisfy { placement.index(of: placement.members[$0].id) == $0 })
@@ -174,7 +180,9 @@ extension Placement {
     /// Returns how many slots each member stores if every slot has `copies` replicas. The counts are in the order of ``members``.
     fileprivate func replicaSlotCounts(copies: Int) -> [Int] {
         (0..<copies).reduce(into: Array(repeating: 0, count: members.count)) { total, rank in
-            for (index, count) in slotCounts(rank: rank).enumerated() { total[index] += count }
+            for (index, count) in slotCounts(rank: rank).enumerated() {
+                total[index] += count
+            }
         }
     }
 }

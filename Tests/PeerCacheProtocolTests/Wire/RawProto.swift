@@ -1,8 +1,16 @@
 /// Builds raw protobuf bytes, for testing input that `WireEncoder` never produces.
 enum RawProto {
-    static func tag(_ field: Int, _ type: UInt64) -> [UInt8] { varint(UInt64(field) << 3 | type) }
-    static func varint(_ field: Int, _ value: UInt64) -> [UInt8] { tag(field, 0) + varint(value) }
-    static func bytes(_ field: Int, _ content: [UInt8]) -> [UInt8] { tag(field, 2) + varint(UInt64(content.count)) + content }
+    static func tag(_ field: Int, _ type: UInt64) -> [UInt8] {
+        varint(UInt64(field) << 3 | type)
+    }
+
+    static func varint(_ field: Int, _ value: UInt64) -> [UInt8] {
+        tag(field, 0) + varint(value)
+    }
+
+    static func bytes(_ field: Int, _ content: [UInt8]) -> [UInt8] {
+        tag(field, 2) + varint(UInt64(content.count)) + content
+    }
 
     static func varint(_ value: UInt64) -> [UInt8] {
         var value = value
@@ -19,5 +27,7 @@ enum RawProto {
         tag(1, 1) + [1, 0, 0, 0, 0, 0, 0, 0] + varint(3, 1) + bytes(5, [104]) + varint(6, 80) + varint(12, 1) + varint(13, 1)
     }
 
-    static func frame(gossip member: [UInt8]) -> [UInt8] { bytes(5, varint(1, 2) + bytes(4, member)) }
+    static func frame(gossip member: [UInt8]) -> [UInt8] {
+        bytes(5, varint(1, 2) + bytes(4, member))
+    }
 }

@@ -83,7 +83,8 @@ import Testing
 
     private func names<Kind: RawRepresentable<Number>, Number: FixedWidthInteger>(_ kind: Kind.Type) -> String {
         (0...127 as ClosedRange<Number>).compactMap { number in kind.init(rawValue: number).map { "\($0) \(number)" } }.joined(
-            separator: ", ")
+            separator: ", "
+        )
     }
 
     @Test func numbersKeepTheirMeaning() {
@@ -93,13 +94,15 @@ import Testing
                 12, read 13, store 14, removeOlder 20, fill 21, look 24, change 25, keys 26, introduce 28, status 30, \
                 outdate 31, outdateBuckets 32, owe 33, setMany 34, everywhere 35, renewLease 50, noteReads 51, renewNear 52, \
                 removeTags 60, lock 80, unlock 81, validate 82, take 90, publish 91
-                """)
+                """
+        )
         #expect(
             names(ResponseStatus.self) == """
                 ok 1, absent 2, notOwner 3, noLoader 4, loadFailed 5, overloaded 6, incompatible 7, unsupported 8, valueTooLarge 10, \
                 superseded 12, forgotten 13, notHolder 14, clockSkew 15, shuttingDown 16, timedOut 17, malformed 18, abstained 19, \
                 held 20, removed 21, tooLate 22, load 23, overtaken 24
-                """)
+                """
+        )
         #expect(names(Goodbye.self) == "idle 0, duplicate 1, replaced 2, leaving 3, protocolError 4, clockSkew 5")
         #expect(names(MemberStatus.self) == "alive 0, suspect 1, leaving 2, left 3, dead 4")
         #expect(names(DeathCause.self) == "silent 0, crashed 1, replaced 2")
@@ -114,15 +117,18 @@ import Testing
 
     /// Commit 2917800d sends a lease in both the `lease` and the `placement` field.
     @Test func leaseRepeatedInPlacementFieldIsIgnored() throws {
-        var fill = OwnedRequest(kind: .fill), load = OwnedResponse(id: 1, status: .load)
-        (fill.lease, load.lease) = (5, 6)
+        var fill = OwnedRequest(kind: .fill)
+        var load = OwnedResponse(id: 1, status: .load)
+        fill.lease = 5
+        load.lease = 6
         var payload = SampleFrame.payload(of: [.request(fill), .response(load)], hlc: 7)
         var empty = Peercache__PeerFrame()
         peercache__peer_frame__init(&empty)
         let message = try #require(protobuf_c_message_unpack(empty.base.descriptor, nil, payload.count, payload))
         defer { protobuf_c_message_free_unpacked(message, nil) }
         let frame = UnsafeRawPointer(message).load(as: Peercache__PeerFrame.self)
-        let request = try #require(frame.requests[0]), response = try #require(frame.responses[0])
+        let request = try #require(frame.requests[0])
+        let response = try #require(frame.responses[0])
         #expect(request.pointee.lease == 5)
         #expect(response.pointee.lease == 6)
         request.pointee.placement = 5
@@ -155,13 +161,27 @@ import Testing
     /// lists that are packed into a payload.
     @Test func encodedFrameMatchesRecordedBytes() {
         var set = OwnedRequest(kind: .set)
-        (set.id, set.deadlineMilliseconds, set.cache, set.type, set.key, set.value) = (1, 2, [3], 4, [5], [6])
-        (set.ttlMilliseconds, set.stamp, set.flags, set.placement, set.scheme) = (7, Stamp(clock: 8, origin: 9), 10, 11, 12)
+        set.id = 1
+        set.deadlineMilliseconds = 2
+        set.cache = [3]
+        set.type = 4
+        set.key = [5]
+        set.value = [6]
+        set.ttlMilliseconds = 7
+        set.stamp = Stamp(clock: 8, origin: 9)
+        set.flags = 10
+        set.placement = 11
+        set.scheme = 12
         var many = OwnedRequest(kind: .getMany)
         many.id = 13
-        for key in [[14], [15, 16]] as [[UInt8]] { key.withUnsafeBytes { WireKeys.append($0, to: &many.value) } }
+        for key in [[14], [15, 16]] as [[UInt8]] {
+            key.withUnsafeBytes { WireKeys.append($0, to: &many.value) }
+        }
         var response = OwnedResponse(id: 17, status: .absent)
-        (response.ttlMilliseconds, response.stamp, response.near, response.copiedThrough) = (18, Stamp(clock: 19, origin: 20), 21, 22)
+        response.ttlMilliseconds = 18
+        response.stamp = Stamp(clock: 19, origin: 20)
+        response.near = 21
+        response.copiedThrough = 22
         let accusation = GossipMessage.accusation(Accusation(.vote, PeerID(high: 23, low: 24), incarnation: 25))
         let messages: [OwnedMessage] = [
             .gossip(accusation), .invalidation(WireInvalidation(.key(hash: 26, below: Stamp(clock: 27, origin: 28)), number: 29)),
@@ -175,7 +195,8 @@ import Testing
                 311d0000000000000012310801100318022201032d040000003201053a010640084908000000000000005509000000580a710b00000000000000780c\
                 120d080d10023a0701000e02000f101a280811100220132913000000000000003514000000a1011500000000000000a9011600000000000000401e38\
                 04
-                """)
+                """
+        )
         #expect(SampleFrame.decode(payload) == .success(messages))
     }
 }

@@ -4,7 +4,9 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct WireListingTests {
-    private func read(_ bytes: [UInt8]) throws -> WireListing { try bytes.withUnsafeBytes { try WireListing($0) } }
+    private func read(_ bytes: [UInt8]) throws -> WireListing {
+        try bytes.withUnsafeBytes { try WireListing($0) }
+    }
 
     @Test func listingRoundTrips() throws {
         var slots = SlotSet()

@@ -9,7 +9,9 @@ import Testing
 @Suite(.parallel) struct WireManyTests {
     private func block(_ keys: [[UInt8]]) -> [UInt8] {
         var bytes: [UInt8] = []
-        for key in keys { key.withUnsafeBytes { WireKeys.append($0, to: &bytes) } }
+        for key in keys {
+            key.withUnsafeBytes { WireKeys.append($0, to: &bytes) }
+        }
         return bytes
     }
 
@@ -49,12 +51,19 @@ import Testing
 
     private func randomItem(_ random: inout SeededRandom) -> Item {
         let index = Int(random.next() % UInt64(WireLimits.keysMax))
-        if random.next() % 4 == 0 { return Item(index: index) }
+        if random.next() % 4 == 0 {
+            return Item(index: index)
+        }
         let value = (0..<random.next() % 50).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-        if random.next() % 2 == 0 { return Item(index: index, value: value) }
+        if random.next() % 2 == 0 {
+            return Item(index: index, value: value)
+        }
         let stamp = Stamp(clock: random.next(), origin: UInt32(truncatingIfNeeded: random.next()))
         return Item(
-            index: index, value: value, metadata: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1))
+            index: index,
+            value: value,
+            metadata: .init(stamp: stamp, ttlMilliseconds: random.next() % 2 == 0 ? nil : random.next() >> 1)
+        )
     }
 
     @Test func keysRoundTripInOrder() {
@@ -69,7 +78,9 @@ import Testing
         #expect(keys(block([[UInt8]](repeating: [], count: WireLimits.keysMax + 1))) == nil)
         #expect(keys(block([[UInt8](repeating: 1, count: WireLimits.keyBytesMax + 1)])) == nil)
         let bytes = block([[1, 2, 3], [4]])
-        for count in 0..<bytes.count { #expect(keys(Array(bytes.prefix(count))) == [0: [], 5: [[1, 2, 3]]][count]) }
+        for count in 0..<bytes.count {
+            #expect(keys(Array(bytes.prefix(count))) == [0: [], 5: [[1, 2, 3]]][count])
+        }
         #expect(keys([0xFF, 0xFF, 1]) == nil)
     }
 
@@ -106,7 +117,9 @@ import Testing
             bytes.removeLast(Int(random.next() % UInt64(bytes.count + 1)))
             let values = bytes.withUnsafeBytes { WireItems($0).compactMap(\.value) }
             #expect(values.allSatisfy { $0.upperBound <= bytes.count }, "PEERCACHE_SEED=\(seed)")
-            for key in keys(bytes) ?? [] { #expect(key.count <= WireLimits.keyBytesMax, "PEERCACHE_SEED=\(seed)") }
+            for key in keys(bytes) ?? [] {
+                #expect(key.count <= WireLimits.keyBytesMax, "PEERCACHE_SEED=\(seed)")
+            }
         }
     }
 }

@@ -48,7 +48,8 @@ import Testing
 
     @Test(arguments: Seeds.chosen(1...10)) func randomAndMutatedFramesStayBelowTheCap(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        let samples = RandomMessages(), decoder = WireDecoder()
+        let samples = RandomMessages()
+        let decoder = WireDecoder()
         for _ in 0..<2000 {
             var payload = SampleFrame.payload(of: [samples.message(using: &random), samples.message(using: &random)])
             for _ in 0...random.next() % 8 {

@@ -24,8 +24,16 @@ import Testing
         for _ in 0..<30 {
             var messages = (0..<Int(random.next() % 20)).map { _ in samples.message(using: &random) }
             // A frame has only one `goodbye` field. If a frame contained several goodbyes, only the last one would be decoded.
-            messages.removeAll { if case .goodbye = $0 { true } else { false } }
-            if random.next() % 2 == 0 { messages.append(.goodbye(.leaving)) }
+            messages.removeAll {
+                if case .goodbye = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+            if random.next() % 2 == 0 {
+                messages.append(.goodbye(.leaving))
+            }
             let payload = SampleFrame.payload(of: messages, hlc: random.next())
             #expect(SampleFrame.decode(payload) == .success(messages.inDeliveryOrder), "PEERCACHE_SEED=\(seed)")
         }
@@ -34,7 +42,10 @@ import Testing
     @Test func requestKindsAndStatusesRoundTrip() {
         for kind in (1...8).compactMap({ RequestKind(rawValue: $0) }) {
             var request = OwnedRequest(kind: kind)
-            (request.id, request.cache, request.key, request.flags) = (7, [1], [2, 3], 7)
+            request.id = 7
+            request.cache = [1]
+            request.key = [2, 3]
+            request.flags = 7
             #expect(SampleFrame.decode(SampleFrame.payload(of: [.request(request)])) == .success([.request(request)]))
         }
         for status in (1...22).compactMap({ ResponseStatus(rawValue: $0) }) {

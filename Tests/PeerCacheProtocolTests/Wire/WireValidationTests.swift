@@ -11,15 +11,23 @@ import Testing
     private let samples = RandomMessages()
 
     private func error(of payload: [UInt8]) -> WireError? {
-        if case .failure(let error) = SampleFrame.decode(payload) { error } else { nil }
+        if case .failure(let error) = SampleFrame.decode(payload) {
+            error
+        } else {
+            nil
+        }
     }
-    private func error(of message: OwnedMessage) -> WireError? { error(of: SampleFrame.payload(of: [message])) }
+
+    private func error(of message: OwnedMessage) -> WireError? {
+        error(of: SampleFrame.payload(of: [message]))
+    }
 
     private func member(_ change: (inout Member) -> Void = { _ in }) -> Member {
         var member = Member(MemberRecord(id: PeerID(high: 1, low: 2), address: PeerAddress(host: "a", port: 1)), status: .alive)
         change(&member)
         return member
     }
+
     private func gossip(_ change: (inout Member) -> Void) -> OwnedMessage {
         .gossip(.sync([member(change)]))
     }
@@ -65,7 +73,9 @@ import Testing
             let range = (from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: .max))
             return self.error(
                 of: .gossip(
-                    .summary(TableSummary(from: range.from, through: range.through, entries: entries, isComplete: true, cutoff: 0))))
+                    .summary(TableSummary(from: range.from, through: range.through, entries: entries, isComplete: true, cutoff: 0))
+                )
+            )
         }
         #expect(error(of: []) == nil && error(of: [1]) == nil && error(of: [1, 2, 3]) == nil)
         #expect(error(of: [1, 3, 2]) == .badMember && error(of: [1, 1]) == .badMember)
@@ -80,7 +90,14 @@ import Testing
         #expect(error(of: gossip { $0.record.id = .none }) == .badMember)
         #expect(error(of: gossip { $0.record.incarnation = 0 }) == .badMember)
         #expect(error(of: gossip { $0.record.weight = 1001 }) == .badMember)
-        #expect(error(of: gossip { ($0.record.versionLow, $0.record.versionHigh) = (2, 1) }) == .badMember)
+        #expect(
+            error(
+                of: gossip {
+                    $0.record.versionLow = 2
+                    $0.record.versionHigh = 1
+                }
+            ) == .badMember
+        )
         #expect(error(of: gossip { $0.record.address.host = "" }) == .badMember)
         #expect(error(of: gossip { $0.record.address.host = String(repeating: "h", count: 256) }) == .badMember)
         #expect(error(of: gossip { $0.record.name = String(repeating: "n", count: 65) }) == .badMember)
@@ -100,7 +117,8 @@ import Testing
         for field in [5, 7, 8, 9] {
             #expect(
                 error(of: RawProto.frame(gossip: valid + RawProto.bytes(field, [0xC3, 0x28]))) == .badMember,
-                "field \(field) is not valid UTF-8")
+                "field \(field) is not valid UTF-8"
+            )
         }
         #expect(error(of: RawProto.bytes(6, RawProto.varint(3, 1))) == .badMember, "a hello without a member")
     }
@@ -138,7 +156,10 @@ import Testing
             let dead = RawProto.member() + RawProto.varint(4, UInt64(MemberStatus.dead.rawValue)) + RawProto.varint(15, cause)
             guard case .success(let messages) = SampleFrame.decode(RawProto.frame(gossip: dead)),
                 case .gossip(.sync(let members)) = messages.first
-            else { Issue.record("refused"); continue }
+            else {
+                Issue.record("refused")
+                continue
+            }
             #expect(members.first?.cause == .silent)
         }
     }

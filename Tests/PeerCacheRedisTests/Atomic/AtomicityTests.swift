@@ -10,14 +10,24 @@ import PeerCacheTestTraits
 @Suite(.realTime, .serialized) struct AtomicityTests {
     private func number(_ reply: Reply) -> Int {
         switch reply {
-        case .integer(let number): Int(number)
-        case .bytes(let text): Int(String(buffer: text)) ?? .min
-        case .null: 0
-        default: .min
+        case .integer(let number):
+            Int(number)
+        case .bytes(let text):
+            Int(String(buffer: text)) ?? .min
+        case .null:
+            0
+        default:
+            .min
         }
     }
 
-    private func numbers(_ reply: Reply) -> [Int] { if case .list(let items) = reply { items.map(number) } else { [] } }
+    private func numbers(_ reply: Reply) -> [Int] {
+        if case .list(let items) = reply {
+            items.map(number)
+        } else {
+            []
+        }
+    }
 
     @Test func watchIgnoresTheTransactionsOwnWrites() async throws {
         try await withPorts(3) { _, ports in
@@ -63,7 +73,9 @@ import PeerCacheTestTraits
             try await withClients(5, of: ports) { index, client in
                 guard index > 0 else {
                     defer { isWriting.withLock { $0 = false } }
-                    for round in 1...100 { try await client.expect("MSET " + keys.map { "\($0) \(round)" }.joined(separator: " "), .ok) }
+                    for round in 1...100 {
+                        try await client.expect("MSET " + keys.map { "\($0) \(round)" }.joined(separator: " "), .ok)
+                    }
                     return
                 }
                 var latest = 0
@@ -86,12 +98,16 @@ import PeerCacheTestTraits
     @Test func renameAndMsetnxHaveOneWinner() async throws {
         try await withPorts(3) { _, ports in
             try await withClients(1, of: ports) { _, client in
-                for round in 0..<20 { try await client.expect("SET source\(round) 1", .ok) }
+                for round in 0..<20 {
+                    try await client.expect("SET source\(round) 1", .ok)
+                }
             }
             let wins = Lock(0)
             try await withClients(6, of: ports) { index, client in
                 for round in 0..<20 {
-                    if try await client.execute("RENAME source\(round) target\(round)-\(index)") == .ok { wins.withLock { $0 += 1 } }
+                    if try await client.execute("RENAME source\(round) target\(round)-\(index)") == .ok {
+                        wins.withLock { $0 += 1 }
+                    }
                     if try await client.execute("MSETNX own\(round)-\(index) 1 shared\(round) 1") == .integer(1) {
                         wins.withLock { $0 += 1 }
                     }
@@ -113,7 +129,8 @@ import PeerCacheTestTraits
     }
 
     @Test func transactionsSupportMultipleDatabasesAndLargeValues() async throws {
-        let large = String(repeating: "v", count: 300_000), keys = (0..<2500).map { "k\($0)" }
+        let large = String(repeating: "v", count: 300_000)
+        let keys = (0..<2500).map { "k\($0)" }
         try await withPorts(2) { _, ports in
             try await withClients(1, of: ports) { _, client in
                 for key in keys.prefix(6) {
@@ -137,7 +154,9 @@ import PeerCacheTestTraits
                     let next = number(try await client.execute("GET k")) + 1
                     let reply = try await client.transaction("EVAL \"return redis.call('SET', KEYS[1], ARGV[1])\" 1 k \(next)")
                     try #require(!reply.isError)
-                    if reply != .nullList { successes += 1 }
+                    if reply != .nullList {
+                        successes += 1
+                    }
                 }
             }
             try await withClients(1, of: ports) { try await $1.expect("GET k", .string("60")) }
@@ -150,7 +169,8 @@ import PeerCacheTestTraits
             for round in 0..<20 {
                 let grants = Lock(0)
                 try await withClients(2, of: ports) { index, client in
-                    let own = "k\(round)-\(index)", other = "k\(round)-\(1 - index)"
+                    let own = "k\(round)-\(index)"
+                    let other = "k\(round)-\(1 - index)"
                     let reply = try await client.eval(script, keys: declaresBoth ? [own, other] : [own], arguments: [other])
                     grants.withLock { $0 += number(reply) }
                 }

@@ -10,7 +10,9 @@ import PeerCacheTestTraits
     private let store = MemoryStore(isOwner: false)
     private let server: RedisServer
 
-    init() { server = RedisServer(databases: [.init(name: "0", store: store)], password: nil) }
+    init() {
+        server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
+    }
 
     /// Checks that the last lock request did not get a new timeout. The request's deadline must be within two seconds of `start`. The
     /// exception is a request that is made when those two seconds are nearly or completely over. Such a request may still get 250 ms for
@@ -23,7 +25,9 @@ import PeerCacheTestTraits
     @Test func undeclaredKeyDoesNotRenewTheTimeout() async throws {
         let keys = ["contended", "declared", "undeclared"].map { DatabaseKey(Array($0.utf8), in: 0) }
         let command = AtomicCommand(
-            keys: Array(keys.prefix(2)), body: { space throws(AtomicCommand.Interruption) in try space.update(keys[2]) { _ in .ok } })
+            keys: Array(keys.prefix(2)),
+            body: { space throws(AtomicCommand.Interruption) in try space.update(keys[2]) { _ in .ok } }
+        )
         #expect(await !AtomicRunner.run(command, on: server).isError)
         let requests = store.lockRequests.withLock { $0 }
         try #require(requests.count == 2)
@@ -31,7 +35,8 @@ import PeerCacheTestTraits
     }
 
     @Test func undeclaredKeysExtendLockDeadline() async throws {
-        let keys = (0..<102).map { DatabaseKey(Array("\($0)".utf8), in: 0) }, start = ClusterClock.monotonicNanoseconds
+        let keys = (0..<102).map { DatabaseKey(Array("\($0)".utf8), in: 0) }
+        let start = ClusterClock.monotonicNanoseconds
         #expect(await !AtomicRunner.run(script(using: keys), on: server).isError)
         #expect(try #require(store.lockRequests.withLock { $0.last }).deadline >= start + 2_000_000_000 + 100 * 20_000_000)
     }
@@ -39,11 +44,15 @@ import PeerCacheTestTraits
     /// Returns a script that declares only the first two of its keys.
     private func script(using keys: [DatabaseKey]) -> AtomicCommand {
         AtomicCommand(
-            keys: Array(keys.prefix(2)), runsScript: true,
+            keys: Array(keys.prefix(2)),
+            runsScript: true,
             body: { space throws(AtomicCommand.Interruption) in
-                for key in keys { try space.update(key) { _ in } }
+                for key in keys {
+                    try space.update(key) { _ in }
+                }
                 return .ok
-            })
+            }
+        )
     }
 
     @Test func scriptWithUndeclaredKeysFailsAtDeadline() async throws {
@@ -59,7 +68,9 @@ import PeerCacheTestTraits
 
     @Test func queueWaitCountsTowardsChangeTimeout() async throws {
         let queue = ChangeQueue()
-        @Sendable func change() async throws { _ = try await queue.change(Array("slow".utf8), in: store, ServerLimits()) { _ in [.ok] } }
+        @Sendable func change() async throws {
+            _ = try await queue.change(Array("slow".utf8), in: store, ServerLimits()) { _ in [.ok] }
+        }
         try await eventually("a change starts long after its timeout began") {
             async let other: Void = change()
             try await change()
@@ -73,7 +84,9 @@ import PeerCacheTestTraits
             try await eventually("a batch fails and its keys are read individually under the same timeout") {
                 store.operations.withLock { $0 = [] }
                 try await client.send("GET a\r\nGET broken\r\n")
-                for _ in 0..<2 { try await client.expectReply(.null) }
+                for _ in 0..<2 {
+                    try await client.expectReply(.null)
+                }
                 let starts = store.operations.withLock { $0.map(\.timeoutStart) }
                 return starts.count == 3 && starts.allSatisfy { $0 != nil && $0 == starts[0] }
             }

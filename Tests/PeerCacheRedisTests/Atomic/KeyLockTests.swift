@@ -51,13 +51,17 @@ import PeerCacheTestTraits
         try await eventually("the last change succeeds", seconds: 60) {
             var isApplied = false
             try await withPorts(1) { peers, _ in
-                let store = CacheStore(cache: ByteCache(peers[0], "zero")), queue = ChangeQueue(), key = keys[0]
+                let store = CacheStore(cache: ByteCache(peers[0], "zero"))
+                let queue = ChangeQueue()
+                let key = keys[0]
                 let locked = try await lock(on: peers[0], within: .seconds(30))
                 @Sendable func change(after delay: Duration) async -> Bool {
                     try? await Task.sleep(for: delay)
                     return (try? await queue.change(key, in: store, ServerLimits()) { _ in [.ok] }) != nil
                 }
-                async let first = change(after: .zero), second = change(after: .milliseconds(100)), last = change(after: .seconds(1.5))
+                async let first = change(after: .zero)
+                async let second = change(after: .milliseconds(100))
+                async let last = change(after: .seconds(1.5))
                 let errors = await [first, second].count { !$0 }
                 locked.release()
                 isApplied = await last && errors == 2
@@ -71,8 +75,12 @@ import PeerCacheTestTraits
             let stalled = try await lock(on: peers[0], within: .seconds(1))
             try await RespClient.connected(to: ports[1].address) { client in
                 // Each read waits until the lock's lease has expired.
-                for name in names { try await client.expect("GET \(name)", .null) }
-                for name in names.dropFirst() { try await client.expect("SET \(name) later", .ok) }
+                for name in names {
+                    try await client.expect("GET \(name)", .null)
+                }
+                for name in names.dropFirst() {
+                    try await client.expect("SET \(name) later", .ok)
+                }
                 // The stalled holder's write must fail even if the key already has the same value. Equal values can still be a conflict,
                 // for example when two clients increment the same counter.
                 for key in keys.dropFirst() {
@@ -101,17 +109,20 @@ import PeerCacheTestTraits
 
     @Test func unlockAbortsALockRequestThatIsStillBeingServed() async throws {
         try await withPorts(2) { peers, _ in
-            let cache = ByteCache(peers[0], "zero").cache, owner = ByteCache(peers[1], "zero").cache
+            let cache = ByteCache(peers[0], "zero").cache
+            let owner = ByteCache(peers[1], "zero").cache
             let owned = keys.map(cache.key).filter { cache.cluster.table.routing.owner($0.hash) == owner.cluster.me }
             try #require(owned.count >= 3)
-            let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me)), token = KeyLock.makeToken()
+            let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me))
+            let token = KeyLock.makeToken()
             func post(isLock: Bool, _ keys: ArraySlice<HashedKey>) {
                 let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
                 connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
             // The lock request locks the first key and then blocks on the second key. Meanwhile, an unlock request arrives for all keys
             // except the second. When the lock request continues, it must not leave those keys locked.
-            let queue = owner.updateQueue, deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
+            let queue = owner.updateQueue
+            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))
             post(isLock: true, owned[...])
@@ -126,12 +137,16 @@ import PeerCacheTestTraits
     }
 
     @Test func keysThatLostTheirLockAreWrittenLast() async throws {
-        let store = MemoryStore(isOwner: false), locked = (0..<100).map { "k\($0)" }, lost = (0..<100).map { "lost\($0)" }
+        let store = MemoryStore(isOwner: false)
+        let locked = (0..<100).map { "k\($0)" }
+        let lost = (0..<100).map { "lost\($0)" }
         try await withMemoryPort(RedisServer(databases: [.init(name: "0", store: store)], password: nil)) { client in
             try await client.expect("MSET " + (lost + locked).map { "\($0) 1" }.joined(separator: " "), .ok)
         }
         var stamps: [Stamp] = []
-        for name in locked + lost { stamps.append(try #require(try await store.get(Array(name.utf8))).stamp) }
+        for name in locked + lost {
+            stamps.append(try #require(try await store.get(Array(name.utf8))).stamp)
+        }
         let lastLocked = try #require(stamps.prefix(locked.count).max())
         #expect(stamps.suffix(lost.count).allSatisfy { $0 > lastLocked })
     }

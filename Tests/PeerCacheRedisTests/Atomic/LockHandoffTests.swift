@@ -12,18 +12,24 @@ import PeerCacheTestTraits
 
 /// Tests transactions while a peer joins or stops gracefully. The tests use many keys, so that every membership change moves some of them.
 @Suite(.realTime, .serialized) struct LockHandoffTests {
-    enum Change: CaseIterable { case stop, join }
+    enum Change: CaseIterable {
+        case stop
+        case join
+    }
 
     private let names = (0..<24).map { "k\($0)" }
 
-    private func useLongTimeout(_ configuration: inout CachePeerConfiguration) { configuration.requestTimeout = .seconds(20) }
+    private func useLongTimeout(_ configuration: inout CachePeerConfiguration) {
+        configuration.requestTimeout = .seconds(20)
+    }
 
     /// Stops the last peer or adds a new one, and runs `body` once the first peer has the new placement.
     private func perform(_ change: Change, _ peers: [CachePeer], _ options: CacheOptions, then body: () async throws -> Void) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             switch change {
-            case .stop: await peers[2].stop()
+            case .stop:
+                await peers[2].stop()
             case .join:
                 let joiner = try makeNode(joining: peers[0], options: options, configure: useLongTimeout).peer
                 group.addTask { try await joiner.run() }
@@ -34,13 +40,19 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: Change.allCases, [false, true]) func keysStayLockedUntilTheyAreWritten(change: Change, isStrict: Bool) async throws {
-        let options = isStrict ? CacheOptions.strict : .init(), keys = names.map { Array($0.utf8) }
+        let options = isStrict ? CacheOptions.strict : .init()
+        let keys = names.map { Array($0.utf8) }
         try await withPorts(3, options: options, configure: useLongTimeout) { peers, ports in
-            for peer in peers { peer.engine.writes.gate.timeouts.withLock { $0 = .init(idle: .max, total: .max) } }
-            let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000, cache = ByteCache(peers[0], "zero")
+            for peer in peers {
+                peer.engine.writes.gate.timeouts.withLock { $0 = .init(idle: .max, total: .max) }
+            }
+            let deadline = ClusterClock.monotonicNanoseconds + 30_000_000_000
+            let cache = ByteCache(peers[0], "zero")
             let locked = try #require(
-                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
-            let value = ByteCache.Change.store(ByteBuffer(string: "new"), ttl: nil), hasRead = Lock(false)
+                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) }
+            )
+            let value = ByteCache.Change.store(ByteBuffer(string: "new"), ttl: nil)
+            let hasRead = Lock(false)
             try await locked.write(value, to: keys[0])
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { @Sendable in
@@ -54,7 +66,9 @@ import PeerCacheTestTraits
                     try await withClients(names.count, of: [ports[1]]) { try await $1.expect("GET \(names[$0])", .string("new")) }
                 }
                 try await Task.sleep(for: .milliseconds(500))
-                for key in keys.dropFirst() { try await locked.write(value, to: key) }
+                for key in keys.dropFirst() {
+                    try await locked.write(value, to: key)
+                }
                 try await group.waitForAll()
             }
         }
@@ -67,17 +81,25 @@ import PeerCacheTestTraits
             for peer in peers {
                 peer.engine.writes.gate.timeouts.withLock { $0 = usesTotalTimeout ? .init(idle: .max, total: 1) : .init(total: .max) }
             }
-            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000, keys = names.map { Array($0.utf8) }
+            let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
+            let keys = names.map { Array($0.utf8) }
             let cache = ByteCache(peers[0], "zero")
             let locked = try #require(
-                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) })
+                try await LockedKeys.retrying { try await cache.lock(keys, .write, valueBytesMax: 1000, until: deadline) }
+            )
             #expect(!locked.mayHaveExpiredEarly)
             try await perform(.join, peers, .init()) {
                 try await eventually("the locks have expired") { peers.allSatisfy { !ByteCache($0, "zero").cache.updateQueue.hasLocks } }
-                if !usesTotalTimeout { #expect(locked.mayHaveExpiredEarly) }
-                for key in keys { try await locked.write(.store(ByteBuffer(string: "new"), ttl: nil), to: key) }
+                if !usesTotalTimeout {
+                    #expect(locked.mayHaveExpiredEarly)
+                }
+                for key in keys {
+                    try await locked.write(.store(ByteBuffer(string: "new"), ttl: nil), to: key)
+                }
                 try await withClients(1, of: ports) { _, client in
-                    for name in names { try await client.expect("GET \(name)", .string("new")) }
+                    for name in names {
+                        try await client.expect("GET \(name)", .string("new"))
+                    }
                 }
             }
         }
@@ -85,7 +107,8 @@ import PeerCacheTestTraits
 
     @Test(arguments: Change.allCases) func transfersKeepTheirSum(change: Change) async throws {
         try await withPorts(3, configure: useLongTimeout) { peers, ports in
-            let isRunning = Lock(true), transfers = Lock(0)
+            let isRunning = Lock(true)
+            let transfers = Lock(0)
             @Sendable func waitForTransfers() async throws {
                 let target = transfers.withLock { $0 } + 20
                 try await eventually("transfers succeed") { transfers.withLock { $0 } >= target }
@@ -129,14 +152,17 @@ import PeerCacheTestTraits
             return
         }
         var sum = 0
-        for case .bytes(let text) in values { sum += try #require(Int(String(buffer: text))) }
+        for case .bytes(let text) in values {
+            sum += try #require(Int(String(buffer: text)))
+        }
         #expect(sum == 0)
     }
 
     @Test func stoppingPortFinishesTheWritesOfADisconnectedClient() async throws {
         let count = 2000
         try await withPorts(2) { peers, ports in
-            let port = try RedisPort(peers[0], port: 0, databases: ["zero"]), cache = ByteCache(peers[0], "zero")
+            let port = try RedisPort(peers[0], port: 0, databases: ["zero"])
+            let cache = ByteCache(peers[0], "zero")
             let services = ServiceGroup(services: [port], logger: Logger(label: "test"))
             async let stopped: Void = services.run()
             try await eventually("the port is listening") { port.address != nil }

@@ -12,7 +12,8 @@ import PeerCacheTestTraits
 @Suite(.realTime, .serialized) struct StrictAtomicityTests {
     @Test func plainWritesCannotLandInsideATransaction() async throws {
         try await withPorts(3, options: .strict) { _, ports in
-            let replaced = Lock<[PeerCacheRedis.Reply]>([]), writers = Lock(2)
+            let replaced = Lock<[PeerCacheRedis.Reply]>([])
+            let writers = Lock(2)
             try await withClients(3, of: ports) { index, client in
                 guard index == 0 else {
                     defer { writers.withLock { $0 -= 1 } }
@@ -21,7 +22,9 @@ import PeerCacheTestTraits
                     for round in 0..<40 {
                         try await client.expect("SET a\(index) \(round)", .ok)
                         let value = try await client.execute("GET a\(index)")
-                        if value == .string("\(round)") { continue }
+                        if value == .string("\(round)") {
+                            continue
+                        }
                         try await eventually("a transaction has read \(round)", seconds: 5) {
                             replaced.withLock { $0.contains(.list([.integer(Int64(index)), .string("\(round)")])) }
                         }
@@ -73,7 +76,9 @@ import PeerCacheTestTraits
             peers[0].partition(from: [try #require(peers[2].address)])
             peers[2].partition(from: [try #require(peers[0].address)])
             try await withClients(1, of: ports) { _, client in
-                for key in keys { try await client.check(["SET \(key) 1": "+OK|", "GET \(key)": "$1|1|"]) }
+                for key in keys {
+                    try await client.check(["SET \(key) 1": "+OK|", "GET \(key)": "$1|1|"])
+                }
                 try await client.expect("MSET " + keys.map { "\($0) 2" }.joined(separator: " "), .ok)
                 try await client.expect("MGET " + keys.joined(separator: " "), .list(keys.map { _ in .string("2") }))
             }
@@ -82,9 +87,13 @@ import PeerCacheTestTraits
 
     @Test func readOfARepeatedKeyWaitsForAMajorityOfVoters() async throws {
         try await withPorts(3, options: .strict) { peers, _ in
-            let key = Array("k".utf8), isReleased = Lock(false), queues = peers.dropFirst().map { ByteCache($0, "zero").cache.updateQueue }
+            let key = Array("k".utf8)
+            let isReleased = Lock(false)
+            let queues = peers.dropFirst().map { ByteCache($0, "zero").cache.updateQueue }
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 60_000_000_000)
-            for queue in queues { #expect(await queue.acquire(key, lock)) }
+            for queue in queues {
+                #expect(await queue.acquire(key, lock))
+            }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { @Sendable in
                     try await ByteCache(peers[0], "zero").waitToRead([key, key])
@@ -93,7 +102,9 @@ import PeerCacheTestTraits
                 // Wait before releasing the lock, so that the test can detect a read that returns too early.
                 try await Task.sleep(for: .milliseconds(200))
                 isReleased.withLock { $0 = true }
-                for queue in queues { queue.release(key, lock.token) }
+                for queue in queues {
+                    queue.release(key, lock.token)
+                }
                 try await group.waitForAll()
             }
         }
@@ -127,7 +138,8 @@ import PeerCacheTestTraits
                 try await client.expect("MGET a b c", .list([.string("1"), .null, .null]))
             }
             let untyped = ByteCache(peers[0], "zero").cache
-            let hits = untyped.counters.value(.ownHits) + untyped.counters.value(.peerHits), misses = untyped.counters.misses
+            let hits = untyped.counters.value(.ownHits) + untyped.counters.value(.peerHits)
+            let misses = untyped.counters.misses
             #expect(hits == 1 && misses == 2)
         }
     }

@@ -9,7 +9,9 @@ import PeerCacheTestTraits
 @Suite(.realTime) struct CommandTests {
     private func check(_ steps: KeyValuePairs<String, String>, _ conversation: EmbeddedRedisClient? = nil) throws {
         let conversation = try conversation ?? EmbeddedRedisClient()
-        for (command, reply) in steps { #expect(try conversation.execute(command) == reply, "\(command)") }
+        for (command, reply) in steps {
+            #expect(try conversation.execute(command) == reply, "\(command)")
+        }
     }
 
     @Test func stringCommandsMatchRedis() throws {
@@ -64,7 +66,10 @@ import PeerCacheTestTraits
     @Test func deletingMissingKeyStillWritesRemoval() {
         var state = KeyState(nil)
         #expect(KeyOperation.remove.run(&state) == .integer(0))
-        guard case .remove = state.change else { Issue.record("expected a removal, got \(state.change)"); return }
+        guard case .remove = state.change else {
+            Issue.record("expected a removal, got \(state.change)")
+            return
+        }
     }
 
     @Test func getrangeAndSetrangeMatchRedis() throws {
@@ -194,7 +199,9 @@ import PeerCacheTestTraits
                 "AUTH other sesame": "-WRONGPASS invalid username-password pair or user is disabled.|", "AUTH sesame": "+OK|",
                 "GET k": "$-1|",
                 "RESET": "+RESET|", "GET k": "-NOAUTH Authentication required.|", "AUTH default sesame": "+OK|", "GET k": "$-1|",
-            ], conversation)
+            ],
+            conversation
+        )
         let other = try EmbeddedRedisClient(password: "sesame")
         #expect(try other.execute("HELLO 3").hasPrefix("-NOAUTH HELLO must be called"))
         #expect(try other.execute("HELLO 3 AUTH default sesame").hasPrefix("%7|"))
@@ -235,18 +242,22 @@ import PeerCacheTestTraits
     /// An oversized value returns an error and removes the old value. The connection stays open.
     @Test func oversizedArgumentsAreRejectedWithoutDisconnecting() throws {
         var limits = ServerLimits()
-        (limits.valueBytesMax, limits.valueLimitMessage) = (64 << 10, "the limit is 65536")
-        let conversation = try EmbeddedRedisClient(limits: limits), long = String(repeating: "v", count: 64 << 10 + 1)
+        limits.valueBytesMax = 64 << 10
+        limits.valueLimitMessage = "the limit is 65536"
+        let conversation = try EmbeddedRedisClient(limits: limits)
+        let long = String(repeating: "v", count: 64 << 10 + 1)
         #expect(try conversation.execute("SET k v") == "+OK|")
         #expect(
             try conversation.ask(["SET", "k", long])
-                == "-ERR an argument is \(long.utf8.count) bytes; the limit is 65536|")
+                == "-ERR an argument is \(long.utf8.count) bytes; the limit is 65536|"
+        )
         #expect(try conversation.execute("GET k") == "$-1|")
         let key = String(repeating: "k", count: 1025)
         #expect(try conversation.ask(["GET", key]) == "$-1|")
         #expect(try conversation.ask(["SET", key, "v"]) == "-ERR the key is 1025 bytes; the limit is 1024|")
         #expect(
-            try conversation.ask(["MGET"] + [String](repeating: "k", count: 100_000)).hasPrefix("-ERR the command has too many arguments"))
+            try conversation.ask(["MGET"] + [String](repeating: "k", count: 100_000)).hasPrefix("-ERR the command has too many arguments")
+        )
         #expect(try conversation.execute("PING") == "+PONG|")
     }
 
@@ -254,8 +265,11 @@ import PeerCacheTestTraits
     /// exceed the limit is removed instead.
     @Test func oversizedWriteKeepsListsAndSetsButRemovesHashes() throws {
         var limits = ServerLimits()
-        (limits.valueBytesMax, limits.valueLimitMessage) = (64 << 10, "the limit is 65536")
-        let conversation = try EmbeddedRedisClient(limits: limits), one = String(repeating: "a", count: 40_000), other = "b" + one
+        limits.valueBytesMax = 64 << 10
+        limits.valueLimitMessage = "the limit is 65536"
+        let conversation = try EmbeddedRedisClient(limits: limits)
+        let one = String(repeating: "a", count: 40_000)
+        let other = "b" + one
         for (command, ttlCommand) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
@@ -270,15 +284,16 @@ import PeerCacheTestTraits
     }
 
     @Test func saddOfExistingMembersDoesNotWrite() throws {
-        let store = MemoryStore(),
-            conversation = try EmbeddedRedisClient(RedisServer(databases: [.init(name: "0", store: store)], password: nil))
+        let store = MemoryStore()
+        let conversation = try EmbeddedRedisClient(RedisServer(databases: [.init(name: "0", store: store)], password: nil))
         try check(["SADD s a b": ":2|", "SADD s b a": ":0|"], conversation)
         #expect(store.writeCount == 1)
     }
 
     /// `ZADD` must look up each member in the index. A linear search would exceed the test's time limit.
     @Test(.timeLimit(.minutes(1))) func zaddOfManyUnchangedMembersIsFast() throws {
-        let conversation = try EmbeddedRedisClient(), members = (0..<30_000).flatMap { ["1", "m\($0)"] }
+        let conversation = try EmbeddedRedisClient()
+        let members = (0..<30_000).flatMap { ["1", "m\($0)"] }
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":30000|")
         #expect(try conversation.ask(["ZADD", "z"] + members) == ":0|")
     }
@@ -298,6 +313,7 @@ import PeerCacheTestTraits
         #expect(try conversation.execute("COMMAND GETKEYS MSET a 1 b 2") == "*2|$1|a|$1|b|")
         #expect(try conversation.execute("COMMAND DOCS get").hasPrefix("*2|$3|get|*4|$7|summary|"))
     }
+
     @Test func manualListsAllCommands() throws {
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../../..").standardized
         let file = root.appendingPathComponent("Sources/PeerCacheRedis/Documentation.docc/RedisCommands.md")
@@ -305,6 +321,7 @@ import PeerCacheTestTraits
         let table = page.components(separatedBy: "<!-- The tests compare")[1].components(separatedBy: "\n\n")[0]
         #expect(
             table.split(separator: "\n").dropFirst(3).map(String.init)
-                == CommandTable.all.commands.map { "| `\($0.name)` | \($0.summary) |" })
+                == CommandTable.all.commands.map { "| `\($0.name)` | \($0.summary) |" }
+        )
     }
 }

@@ -6,7 +6,8 @@ import PeerCacheTestTraits
 /// Tests the glob patterns of `SCAN` and `KEYS`.
 @Suite(.parallel) struct GlobTests {
     @Test func matchingStopsWhenStepBudgetRunsOut() {
-        let glob = Glob(Array(("*" + String(repeating: "a", count: 100) + "b").utf8)), key = [UInt8](repeating: 0x61, count: 1000)
+        let glob = Glob(Array(("*" + String(repeating: "a", count: 100) + "b").utf8))
+        let key = [UInt8](repeating: 0x61, count: 1000)
         var steps = 1000
         #expect(!glob.matches(key, &steps) && steps < 0)
         steps = 200_000

@@ -78,7 +78,10 @@ import PeerCacheTestTraits
                 "return redis.call('exists', unpack(KEYS))": ":0|",
                 // The script builds the name of a key that is not in `KEYS`.
                 "redis.call('set', KEYS[1] .. ':count', 4) return redis.call('incr', KEYS[1] .. ':count')": ":5|",
-            ], keys: ["a", "b", "c"], arguments: [])
+            ],
+            keys: ["a", "b", "c"],
+            arguments: []
+        )
     }
 
     /// A script may use only a limited number of undeclared keys, but that limit does not apply to declared keys. Here, the script declares
@@ -88,7 +91,10 @@ import PeerCacheTestTraits
             [
                 "for index, key in ipairs(KEYS) do redis.call('incr', key) end return #KEYS": ":600|",
                 "local sum = 0 for _, key in ipairs(KEYS) do sum = sum + redis.call('get', key) end return sum": ":1200|",
-            ], keys: (0..<600).map { "k\($0 % 300)" }, arguments: [])
+            ],
+            keys: (0..<600).map { "k\($0 % 300)" },
+            arguments: []
+        )
     }
 
     @Test func maximumExpiryDoesNotOverflow() async throws {
@@ -160,9 +166,12 @@ import PeerCacheTestTraits
         ("local kept = ('x'):rep(1000):rep(9000) for i = 1, 12 do local garbage = kept .. i end", true),
     ]) func onlyLiveDataCountsTowardsTheMemoryLimit(script: String, fits: Bool) {
         switch LuaStates().run(Script(Array(script.utf8)), keys: [], arguments: [], within: .seconds(60), { _ in nil }) {
-        case .returned: #expect(fits)
-        case .outOfMemory: #expect(!fits)
-        case let end: Issue.record("\(end)")
+        case .returned:
+            #expect(fits)
+        case .outOfMemory:
+            #expect(!fits)
+        case let end:
+            Issue.record("\(end)")
         }
     }
 
@@ -193,13 +202,18 @@ import PeerCacheTestTraits
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore())], password: nil)
         let run = ScriptRun(script: Script(Array(script.utf8)), keys: [], arguments: [], isReadOnly: false, database: 0, server: server)
         let reply = await AtomicRunner.run(run.command, on: server)
-        if case .error(let text) = reply { #expect(text.contains(error), "\(text)") } else { #expect(error == "", "\(reply)") }
+        if case .error(let text) = reply {
+            #expect(text.contains(error), "\(text)")
+        } else {
+            #expect(error == "", "\(reply)")
+        }
         // The interpreter pool must still work for the next script.
         #expect(server.luaStates.compilationError(in: Script(Array("return 1".utf8))) == nil)
     }
 
     @Test func evalshaRunsLoadedScripts() async throws {
-        let script = "return redis.call('incr', KEYS[1]) * 2", digest = Script.digest(script.utf8)
+        let script = "return redis.call('incr', KEYS[1]) * 2"
+        let digest = Script.digest(script.utf8)
         let unknown = "-NOSCRIPT No matching script. Please use EVAL.|"
         try await withMemoryPort { client in
             try await client.check(["EVALSHA \(digest) 1 k": unknown])
@@ -228,7 +242,13 @@ import PeerCacheTestTraits
                 group.addTask {
                     for _ in 0..<50 {
                         let run = ScriptRun(
-                            script: script, keys: [Array("n".utf8)], arguments: [], isReadOnly: false, database: 0, server: server)
+                            script: script,
+                            keys: [Array("n".utf8)],
+                            arguments: [],
+                            isReadOnly: false,
+                            database: 0,
+                            server: server
+                        )
                         _ = await AtomicRunner.run(run.command, on: server)
                     }
                 }
@@ -247,11 +267,15 @@ import PeerCacheTestTraits
         "if redis.call(\"GET\",KEYS[1])==ARGV[1] then\n    return redis.call(\"DEL\",KEYS[1])\nelse\n    return 0\nend\n",
         "-- release\nif redis.call(\"get\", KEYS[1]) == ARGV[1] then return redis.call(\"del\", KEYS[1]) end return 0",
         "--[[ release\n the lock ]] if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]); end; return 0;",
-    ]) func knownScriptIsFoundRegardlessOfFormatting(text: String) { #expect(KnownScript.find(Array(text.utf8)) != nil) }
+    ]) func knownScriptIsFoundRegardlessOfFormatting(text: String) {
+        #expect(KnownScript.find(Array(text.utf8)) != nil)
+    }
 
     @Test func scriptWithDifferentLogicIsNotFound() {
         #expect(
             KnownScript.find(
-                Array("if redis.call('get', KEYS[1]) ~= ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end".utf8)) == nil)
+                Array("if redis.call('get', KEYS[1]) ~= ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end".utf8)
+            ) == nil
+        )
     }
 }

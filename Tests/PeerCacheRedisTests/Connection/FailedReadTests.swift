@@ -19,7 +19,9 @@ import PeerCacheTestTraits
                 #expect(try await stats().contains("reads_failed:0\r\n"))
 
                 peers[0].partition(from: peers[1...].compactMap(\.address))
-                for peer in peers[1...] { peer.partition(from: [peers[0].address].compactMap(\.self)) }
+                for peer in peers[1...] {
+                    peer.partition(from: [peers[0].address].compactMap(\.self))
+                }
                 try await eventually("the lease has lapsed") { !peers[0].engine.replicator.lease.isHeld }
                 try await client.expect("GET key", .null)
                 #expect(try await stats().contains("reads_failed:1\r\n"))

@@ -12,8 +12,12 @@ import PeerCacheTestTraits
         try await withPorts(2) { _, ports in
             try await RespClient.connected(to: ports[0].address) { one in
                 try await RespClient.connected(to: ports[1].address) { other in
-                    for number in 0..<50 { try await one.expect("SET k\(number) \(number)", .ok) }
-                    for number in 0..<50 { try await other.expect("GET k\(number)", .string("\(number)")) }
+                    for number in 0..<50 {
+                        try await one.expect("SET k\(number) \(number)", .ok)
+                    }
+                    for number in 0..<50 {
+                        try await other.expect("GET k\(number)", .string("\(number)"))
+                    }
                     try await other.expect("DEL k0 k1 k2 x", .integer(3))
                     try await one.expect("MGET k1 k3", .list([.null, .string("3")]))
                     // If `MSET` has several values for one key, the last value wins.
@@ -69,7 +73,9 @@ import PeerCacheTestTraits
             try await RespClient.connected(to: ports[0].address) { client in
                 for round in ["first", "second"] {
                     try await client.send((0..<40).map { "GET \(round)\($0)\r\n" }.joined())
-                    for _ in 0..<40 { try await client.expectReply(.null) }
+                    for _ in 0..<40 {
+                        try await client.expectReply(.null)
+                    }
                 }
             }
             let second = loads.withLock { $0.filter { $0.hasPrefix("second") } }
@@ -83,7 +89,9 @@ import PeerCacheTestTraits
                 for address in ports.map(\.address) {
                     group.addTask {
                         try await RespClient.connected(to: address) { client in
-                            for number in 0..<300 { _ = try await client.execute("INCR n\(number % 6)") }
+                            for number in 0..<300 {
+                                _ = try await client.execute("INCR n\(number % 6)")
+                            }
                         }
                     }
                 }
@@ -109,7 +117,9 @@ import PeerCacheTestTraits
                         try await client.write("PING \(number)")
                         expected += [.ok, .string("\(round)-\(number)"), .string("\(number)")]
                     }
-                    for reply in expected { try await client.expectReply(reply) }
+                    for reply in expected {
+                        try await client.expectReply(reply)
+                    }
                 }
             }
         }
@@ -119,18 +129,29 @@ import PeerCacheTestTraits
     @Test func pipelineWorksAcrossOwnersWithLargeValues() async throws {
         try await withPorts(3) { _, ports in
             try await RespClient.connected(to: ports[0].address) { client in
-                func value(_ number: Int) -> String { String(repeating: "v", count: number % 10 == 0 ? 100_000 : 10) + "\(number)" }
+                func value(_ number: Int) -> String {
+                    String(repeating: "v", count: number % 10 == 0 ? 100_000 : 10) + "\(number)"
+                }
                 for expiry in ["", " EX 100"] {
                     try await client.send((0..<200).map { "SET k\($0) \(expiry.count)\r\n" }.joined())
-                    for _ in 0..<200 { try await client.expectReply(.ok) }
-                    for number in 0..<200 where number % 10 == 0 { try await client.write(["SET", "k\(number)", value(number)]) }
+                    for _ in 0..<200 {
+                        try await client.expectReply(.ok)
+                    }
+                    for number in 0..<200 where number % 10 == 0 {
+                        try await client.write(["SET", "k\(number)", value(number)])
+                    }
                     try await client.send((0..<200).map { $0 % 10 == 0 ? "" : "SET k\($0) \(value($0))\(expiry)\r\n" }.joined())
-                    for _ in 0..<200 { try await client.expectReply(.ok) }
+                    for _ in 0..<200 {
+                        try await client.expectReply(.ok)
+                    }
                     try await client.send((0..<201).map { "GET k\($0)\r\n" }.joined() + "TTL k1\r\n")
-                    for number in 0..<200 { try await client.expectReply(.string(value(number))) }
+                    for number in 0..<200 {
+                        try await client.expectReply(.string(value(number)))
+                    }
                     try await client.expectReply(.null)
                     // Allow a wide range, because several seconds can pass on a busy machine.
-                    let ttl = try await client.reply(), expected: ClosedRange<Int64> = expiry.isEmpty ? (-1)...(-1) : 50...100
+                    let ttl = try await client.reply()
+                    let expected: ClosedRange<Int64> = expiry.isEmpty ? (-1)...(-1) : 50...100
                     #expect(expected.map(Reply.integer).contains(ttl))
                 }
             }
@@ -171,9 +192,15 @@ import PeerCacheTestTraits
                     try await other.write(["SET", "large", value])
                     try await other.expectReply(.ok)
                     // These commands produce 200 MiB of replies.
-                    for _ in 0..<200 { try await slow.write("GET large") }
-                    for _ in 0..<100 { try await other.expect("PING", .status("PONG")) }
-                    for _ in 0..<200 { try await slow.expectReply(.string(value)) }
+                    for _ in 0..<200 {
+                        try await slow.write("GET large")
+                    }
+                    for _ in 0..<100 {
+                        try await other.expect("PING", .status("PONG"))
+                    }
+                    for _ in 0..<200 {
+                        try await slow.expectReply(.string(value))
+                    }
                 }
             }
         }
@@ -185,7 +212,9 @@ import PeerCacheTestTraits
             do {
                 _ = try body()
                 return "no error"
-            } catch { return "\(error)" }
+            } catch {
+                return "\(error)"
+            }
         }
         #expect(message { try RedisPort(peer, host: "0.0.0.0") }.contains("password is not set, but host \"0.0.0.0\" is not a loopback"))
         #expect(message { try RedisPort(peer, password: "short") }.contains("password is 5 bytes long; use 16...512 bytes"))

@@ -14,12 +14,16 @@ import PeerCacheTestTraits
             for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c", "SELECT 1", "SET a other", "INCR a x"] {
                 try await client.write(command)
             }
-            for _ in 0..<8 { _ = try await client.reply() }
+            for _ in 0..<8 {
+                _ = try await client.reply()
+            }
             try await client.expectReply(.error("ERR wrong number of arguments for 'incr' command"))
             try await client.expect("EXEC", .error("EXECABORT Transaction discarded because of previous errors."))
             try await client.expect("GET a", .null)
             try await client.expect("SELECT 0", .ok)
-            for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c"] { _ = try await client.execute(command) }
+            for command in ["MULTI", "MSET a 1 b 2", "EXPIRE a 60", "INCR b", "PING", "GET c"] {
+                _ = try await client.execute(command)
+            }
             try await client.expect("EXEC", .list([.ok, .integer(1), .integer(3), .status("PONG"), .null]))
             try await client.expect("TTL a", .integer(60))
             try await client.expect("EXEC", .error("ERR EXEC without MULTI"))
@@ -109,8 +113,20 @@ import PeerCacheTestTraits
             for command in ["SET k v", "MULTI", "PEXPIREAT k 9223372036854775807", "EXPIRETIME k", "PEXPIRETIME k", "TTL k"] {
                 _ = try await client.execute(command)
             }
-            guard case .list(let replies) = try await client.execute("EXEC") else { Issue.record("expected an array reply"); return }
-            #expect(replies.count == 4 && replies.allSatisfy { if case .integer(let number) = $0 { number > 0 } else { false } })
+            guard case .list(let replies) = try await client.execute("EXEC") else {
+                Issue.record("expected an array reply")
+                return
+            }
+            #expect(
+                replies.count == 4
+                    && replies.allSatisfy {
+                        if case .integer(let number) = $0 {
+                            number > 0
+                        } else {
+                            false
+                        }
+                    }
+            )
         }
     }
 
@@ -138,7 +154,8 @@ import PeerCacheTestTraits
     /// The key's owner has less memory than this peer, and rejects a value as too large. The key's old value is removed so that clients
     /// cannot keep reading it.
     @Test func valueTooLargeForOwnerRemovesOldValue() async throws {
-        let store = MemoryStore(isOwner: false), server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
+        let store = MemoryStore(isOwner: false)
+        let server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         store.valueBytesMax.store(40, ordering: .relaxed)
         let long = String(repeating: "v", count: 30)
         try await withMemoryPort(server) { client in
@@ -155,8 +172,11 @@ import PeerCacheTestTraits
     /// combined into one reply.
     @Test func totalReplySizeIsLimited() async throws {
         let server = RedisServer(databases: [.init(name: "0", store: MemoryStore(isOwner: false))], password: nil)
-        let value = ByteBuffer(repeating: 0x61, count: 6 << 20), keys = [Array("a".utf8), Array("b".utf8)]
-        for key in keys { try await server.store(0).set(key, value, ttl: nil) }
+        let value = ByteBuffer(repeating: 0x61, count: 6 << 20)
+        let keys = [Array("a".utf8), Array("b".utf8)]
+        for key in keys {
+            try await server.store(0).set(key, value, ttl: nil)
+        }
         let read = KeyOperation.change { state throws(CommandError) -> Reply in state.value.map { .bytes($0) } ?? .null }
         let steps = (0..<20).map { KeyStep(key: keys[$0 % 2], operation: read) }
         let replies = await server.runner(0).run(steps, [Reply?](repeating: nil, count: 20))
@@ -165,7 +185,9 @@ import PeerCacheTestTraits
 
     @Test func scanKeysAndDbsizeListStoredKeys() async throws {
         try await withMemoryPort { client in
-            for name in ["a1", "a2", "b1", "b2", "b3"] { try await client.expect("SET \(name) x", .ok) }
+            for name in ["a1", "a2", "b1", "b2", "b3"] {
+                try await client.expect("SET \(name) x", .ok)
+            }
             try await client.check(["HSET h1 f v": ":1|", "RPUSH l1 a": ":1|", "SADD s1 a": ":1|", "ZADD z1 1 a": ":1|"])
             let expected = [
                 "string": ["a1", "a2", "b1", "b2"], "HASH": ["h1"], "list": ["l1"], "set": ["s1"], "zset": ["z1"], "stream": [],
@@ -186,7 +208,9 @@ import PeerCacheTestTraits
     /// Many pipelined commands on a few keys must have the same results as if they had been sent one at a time.
     @Test(arguments: [1, 2, 3] as [UInt64]) func pipelinedCommandsBehaveAsIfSequential(seed: UInt64) async throws {
         try await withMemoryPort { client in
-            var values: [String: Int64] = [:], expected: [Reply] = [], state = seed
+            var values: [String: Int64] = [:]
+            var expected: [Reply] = []
+            var state = seed
             for number in 0..<2000 {
                 state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
                 let key = "k\(state >> 33 % 5)"
@@ -216,23 +240,32 @@ import PeerCacheTestTraits
                     }
                 }
             }
-            for reply in expected { try await client.expectReply(reply) }
+            for reply in expected {
+                try await client.expectReply(reply)
+            }
         }
     }
 
     /// A failing command does not affect the rest of its batch, and many pipelined reads need only a few requests.
     @Test func pipelinedCommandsAreBatchedAndFailIndependently() async throws {
-        let store = MemoryStore(isOwner: false), server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
+        let store = MemoryStore(isOwner: false)
+        let server = RedisServer(databases: [.init(name: "0", store: store)], password: nil)
         try await withMemoryPort(server) { client in
             let sets = ["SET a 1", "SET broken 1", "SET b 2 EX 60", "SET c 3 EX 60", "SET d 4", "SET a 5"]
             try await client.send((sets + ["GET a", "GET broken", "GET b", "TTL c", "STRLEN d", "GET x"]).map { $0 + "\r\n" }.joined())
             let replies = [
                 "+OK", "-ERR Failure()", "+OK", "+OK", "+OK", "+OK", "$1|5", "$-1", "$1|2", ":60", ":1", "$-1",
             ]
-            for reply in replies { #expect(try await client.text() == reply + "|") }
+            for reply in replies {
+                #expect(try await client.text() == reply + "|")
+            }
             let before = store.reads.load(ordering: .relaxed)
             try await client.send(String(repeating: "GET a\r\nGET b\r\n", count: 50))
-            for _ in 0..<50 { for reply in ["$1|5|", "$1|2|"] { #expect(try await client.text() == reply) } }
+            for _ in 0..<50 {
+                for reply in ["$1|5|", "$1|2|"] {
+                    #expect(try await client.text() == reply)
+                }
+            }
             #expect(store.reads.load(ordering: .relaxed) - before < 20)
         }
     }
@@ -242,14 +275,18 @@ import PeerCacheTestTraits
     @Test(.timeLimit(.minutes(1))) func pipelineResumesAfterSlowCommand() async throws {
         try await withMemoryPort { client in
             try await client.send("GET slow\r\n" + String(repeating: "GET k\r\n", count: 1000))
-            for _ in 0...1000 { try await client.expectReply(.null) }
+            for _ in 0...1000 {
+                try await client.expectReply(.null)
+            }
         }
     }
 
     @Test func configAndInfoDescribeServer() async throws {
         try await withMemoryPort { client in
             try await client.expect(
-                "CONFIG SET a b", .error("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it"))
+                "CONFIG SET a b",
+                .error("ERR only CONFIG GET is supported. PeerCache is configured by the program that runs it")
+            )
             try await client.expect("CONFIG GET databases", .list([.string("databases"), .string("2")]))
             guard case .bytes(let info) = try await client.execute("INFO server replication") else {
                 Issue.record("expected a bulk string reply")

@@ -7,13 +7,16 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct ReplyQueueTests {
     private func drain(_ queue: inout ReplyQueue) -> [Reply] {
         var replies: [Reply] = []
-        while let (reply, _) = queue.next() { replies.append(reply) }
+        while let (reply, _) = queue.next() {
+            replies.append(reply)
+        }
         return replies
     }
 
     @Test func repliesAreReturnedInCommandOrder() {
         var queue = ReplyQueue()
-        let first = queue.start(.init(keys: [1], isWrite: true), .two), second = queue.start(.init(keys: [2]), .two)
+        let first = queue.start(.init(keys: [1], isWrite: true), .two)
+        let second = queue.start(.init(keys: [2]), .two)
         queue.add(.integer(3), .two)
         queue.finish(second, .integer(2))
         #expect(drain(&queue) == [])
@@ -40,11 +43,15 @@ import PeerCacheTestTraits
     }
 
     @Test func sequenceNumbersStayValidAsRepliesAreDrained() {
-        var queue = ReplyQueue(), open: [Int] = [], received = 0
+        var queue = ReplyQueue()
+        var open: [Int] = []
+        var received = 0
         for number in 0..<1000 {
             open.append(queue.start(.nothing, .two))
             guard number % 3 == 2 else { continue }
-            for index in [1, 0] { queue.finish(open[index], .integer(Int64(open[index]))) }
+            for index in [1, 0] {
+                queue.finish(open[index], .integer(Int64(open[index])))
+            }
             open.removeFirst(2)
             for reply in drain(&queue) {
                 #expect(reply == .integer(Int64(received)))

@@ -13,7 +13,8 @@ import PeerCacheTestTraits
         try await withPorts(2) { _, ports in
             try await withClients(4, of: ports) { index, client in
                 for round in 0..<5 {
-                    let key = "k\(index)-\(round)", start = ContinuousClock.now
+                    let key = "k\(index)-\(round)"
+                    let start = ContinuousClock.now
                     try await client.expect("SET \(key) 1 NX PX 50", .ok)
                     try await eventually("the key expires") { try await client.execute("SET \(key) 1 NX") == .ok }
                     // A slow machine can only increase this duration, so the check is not flaky.
@@ -56,10 +57,12 @@ import PeerCacheTestTraits
     /// A counter starts with an explicit TTL that is longer than the default TTL. The counter is written every 50 ms, while its remaining
     /// TTL counts down past the default TTL.
     @Test func explicitExpiryIsNeverMistakenForDefault() {
-        let policy = ExpiryPolicy(defaultTTL: .seconds(10)), value = ByteBuffer(string: "1")
+        let policy = ExpiryPolicy(defaultTTL: .seconds(10))
+        let value = ByteBuffer(string: "1")
         var entry = ByteCache.Entry(value: value, ttl: .seconds(20))
         for step in 1..<400 {
-            let now = Stamp(clock: UInt64(step * 50) << 16, origin: 0), left = Duration.milliseconds(20_000 - step * 50)
+            let now = Stamp(clock: UInt64(step * 50) << 16, origin: 0)
+            let left = Duration.milliseconds(20_000 - step * 50)
             entry.ttl = left
             #expect(!policy.value(entry, readAt: now).hasDefaultTTL, "\(left)")
             if case .store(_, let ttl, let tags) = policy.change(.replace(value), of: entry, hasDefaultTTL: false) {

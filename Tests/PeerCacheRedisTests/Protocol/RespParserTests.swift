@@ -10,7 +10,11 @@ import PeerCacheTestTraits
     /// Feeds a stream to a parser in chunks, and returns a description of each resulting command or error. `pieces` returns the size of
     /// each chunk.
     private func parse(_ stream: [UInt8], limits: RespParser.Limits = .init(), pieces: (Int) -> Int = { _ in .max }) -> [String] {
-        var parser = RespParser(limits: limits), input = ByteBuffer(), rest = stream[...], found: [String] = [], index = 0
+        var parser = RespParser(limits: limits)
+        var input = ByteBuffer()
+        var rest = stream[...]
+        var found: [String] = []
+        var index = 0
         while !rest.isEmpty {
             let count = min(rest.count, max(1, pieces(index)))
             index += 1
@@ -22,14 +26,19 @@ import PeerCacheTestTraits
                     found.append(
                         command.discardReason.map { "\($0)" }
                             ?? (0..<command.count).map { command.isDiscarded($0) ? "<\(command.byteCount($0))>" : command.text($0) }
-                            .joined(separator: ","))
+                            .joined(separator: ",")
+                    )
                 }
-            } catch { return found + ["error: \(error.reason)"] }
+            } catch {
+                return found + ["error: \(error.reason)"]
+            }
         }
         return found
     }
 
-    private func parse(_ stream: String, limits: RespParser.Limits = .init()) -> [String] { parse(Array(stream.utf8), limits: limits) }
+    private func parse(_ stream: String, limits: RespParser.Limits = .init()) -> [String] {
+        parse(Array(stream.utf8), limits: limits)
+    }
 
     @Test func parsesArraysOfBulkStrings() {
         #expect(parse("*1\r\n$4\r\nPING\r\n*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\n\r\n\r\n\r\n") == ["PING", "SET,,\r\n\r\n"])
@@ -56,8 +65,11 @@ import PeerCacheTestTraits
     /// Oversized input is read to its end and discarded, and the next command is parsed normally.
     @Test func skipsOversizedInput() {
         var limits = RespParser.Limits()
-        (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (4, 10, 70)
-        let long = String(repeating: "v", count: 11), ping = "*1\r\n$4\r\nPING\r\n"
+        limits.argumentsMax = 4
+        limits.argumentBytesMax = 10
+        limits.commandBytesMax = 70
+        let long = String(repeating: "v", count: 11)
+        let ping = "*1\r\n$4\r\nPING\r\n"
         #expect(parse("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$11\r\n\(long)\r\n" + ping, limits: limits) == ["SET,k,<11>", "PING"])
         #expect(parse("*5\r\n" + String(repeating: "$1\r\nk\r\n", count: 5) + ping, limits: limits) == ["tooManyArguments", "PING"])
         #expect(parse("*4\r\n" + String(repeating: "$10\r\n0123456789\r\n", count: 4) + ping, limits: limits) == ["tooLong", "PING"])
@@ -69,7 +81,8 @@ import PeerCacheTestTraits
     @Test func doesNotBufferOversizedArgument() throws {
         var limits = RespParser.Limits()
         limits.argumentBytesMax = 1000
-        var parser = RespParser(limits: limits), input = ByteBuffer(string: "*2\r\n$3\r\nGET\r\n$1000000\r\n")
+        var parser = RespParser(limits: limits)
+        var input = ByteBuffer(string: "*2\r\n$3\r\nGET\r\n$1000000\r\n")
         for _ in 0..<1000 {
             #expect(try !parser.next(&input))
             #expect(input.readableBytes < 100)
@@ -84,21 +97,31 @@ import PeerCacheTestTraits
 
     /// The result must be the same for any fragmentation of the stream, even if the stream is malformed.
     @Test(arguments: 1...100) func resultDoesNotDependOnFragmentation(seed: UInt64) {
-        var random = SeededRandom(seed: seed), limits = RespParser.Limits()
-        (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (6, 30, 100)
+        var random = SeededRandom(seed: seed)
+        var limits = RespParser.Limits()
+        limits.argumentsMax = 6
+        limits.argumentBytesMax = 30
+        limits.commandBytesMax = 100
         let parts = [
             "*1\r\n", "*3\r\n", "*7\r\n", "$3\r\nSET\r\n", "$1\r\nk\r\n", "$31\r\n" + String(repeating: "v", count: 31) + "\r\n",
             "PING\r\n",
         ]
         var stream: [UInt8] = []
-        for _ in 0..<40 { stream += Array(parts[Int(random.next() % UInt64(parts.count))].utf8) }
-        if seed % 4 == 0 { stream[Int(random.next() % UInt64(stream.count))] = UInt8(truncatingIfNeeded: random.next()) }
-        let whole = parse(stream, limits: limits), cuts = (0..<16).map { _ in Int(random.next() % 20) }
+        for _ in 0..<40 {
+            stream += Array(parts[Int(random.next() % UInt64(parts.count))].utf8)
+        }
+        if seed % 4 == 0 {
+            stream[Int(random.next() % UInt64(stream.count))] = UInt8(truncatingIfNeeded: random.next())
+        }
+        let whole = parse(stream, limits: limits)
+        let cuts = (0..<16).map { _ in Int(random.next() % 20) }
         #expect(parse(stream, limits: limits) { cuts[$0 % 16] } == whole, "seed \(seed)")
     }
 
     @Test(arguments: [1, 2, 3] as [UInt64]) func randomBytesDoNotCrashParser(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        for _ in 0..<200 { _ = parse((0..<300).map { _ in UInt8(truncatingIfNeeded: random.next() % 64) }) }
+        for _ in 0..<200 {
+            _ = parse((0..<300).map { _ in UInt8(truncatingIfNeeded: random.next() % 64) })
+        }
     }
 }

@@ -32,7 +32,9 @@ final class MemoryStore: KeyStore {
     let supportsLocks: Bool
 
     init(isOwner: Bool = true, supportsLocks: Bool = true, isStrict: Bool = false) {
-        (self.isOwner, self.supportsLocks, self.isStrict) = (isOwner, supportsLocks, isStrict)
+        self.isOwner = isOwner
+        self.supportsLocks = supportsLocks
+        self.isStrict = isStrict
     }
 
     private func makeStoredValue(_ value: ByteBuffer, _ ttl: Duration?) -> StoredValue {
@@ -43,25 +45,35 @@ final class MemoryStore: KeyStore {
     func get(_ key: [UInt8]) async throws -> StoredValue? {
         reads.wrappingAdd(1, ordering: .relaxed)
         recordOperation()
-        if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
-        if key == Self.broken { throw Failure() }
+        if key == Array("slow".utf8) {
+            try await Task.sleep(for: .milliseconds(50))
+        }
+        if key == Self.broken {
+            throw Failure()
+        }
         return values.withLock { $0[key] }
     }
 
     func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         reads.wrappingAdd(1, ordering: .relaxed)
         recordOperation()
-        if keys.contains(Self.broken) { throw Failure() }
+        if keys.contains(Self.broken) {
+            throw Failure()
+        }
         return values.withLock { values in keys.map { values[$0]?.value } }
     }
 
     func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws {
-        if key == Self.broken { throw Failure() }
+        if key == Self.broken {
+            throw Failure()
+        }
         values.withLock { $0[key] = makeStoredValue(value, ttl) }
     }
 
     func setMany(_ values: [(key: [UInt8], value: ByteBuffer)]) async throws {
-        for (key, value) in values { try await set(key, value, ttl: nil) }
+        for (key, value) in values {
+            try await set(key, value, ttl: nil)
+        }
     }
 
     func setEach(_ values: [(key: [UInt8], value: ByteBuffer)], ttl: Duration?) async -> [(any Error)?] {
@@ -70,17 +82,25 @@ final class MemoryStore: KeyStore {
             do {
                 try await set(key, value, ttl: ttl)
                 errors.append(nil)
-            } catch { errors.append(error) }
+            } catch {
+                errors.append(error)
+            }
         }
         return errors
     }
 
-    func removeAll() async throws { values.withLock { $0 = [:] } }
+    func removeAll() async throws {
+        values.withLock { $0 = [:] }
+    }
 
     func change<Result: Sendable>(_ key: [UInt8], _ decide: (StoredValue?) throws -> (KeyChange, Result)) async throws -> Result {
         recordOperation()
-        if key == Array("slow".utf8) { try await Task.sleep(for: .milliseconds(50)) }
-        if fails.load(ordering: .relaxed) { throw Failure() }
+        if key == Array("slow".utf8) {
+            try await Task.sleep(for: .milliseconds(50))
+        }
+        if fails.load(ordering: .relaxed) {
+            throw Failure()
+        }
         return try changed(key, decide)
     }
 
@@ -91,11 +111,16 @@ final class MemoryStore: KeyStore {
                 throw PeerCacheError(.valueTooLarge, "too long")
             }
             switch change {
-            case .keep: break
-            case .remove: values[key] = nil
-            case .store(let value, let ttl): values[key] = makeStoredValue(value, ttl)
-            case .persist(let value): values[key] = makeStoredValue(value, nil)
-            case .replace(let value): values[key] = makeStoredValue(value, values[key]?.ttl)
+            case .keep:
+                break
+            case .remove:
+                values[key] = nil
+            case .store(let value, let ttl):
+                values[key] = makeStoredValue(value, ttl)
+            case .persist(let value):
+                values[key] = makeStoredValue(value, nil)
+            case .replace(let value):
+                values[key] = makeStoredValue(value, values[key]?.ttl)
             }
             return result
         }
@@ -106,7 +131,9 @@ final class MemoryStore: KeyStore {
     /// has no timeout.
     let operations = Lock<[(time: Int64, timeoutStart: Int64?)]>([])
 
-    private func recordOperation() { operations.withLock { $0.append((ClusterClock.monotonicNanoseconds, Self.timeoutStart)) } }
+    private func recordOperation() {
+        operations.withLock { $0.append((ClusterClock.monotonicNanoseconds, Self.timeoutStart)) }
+    }
 
     func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
         await Self.$timeoutStart.withValue(ClusterClock.monotonicNanoseconds, operation: body)
@@ -129,7 +156,9 @@ final class MemoryStore: KeyStore {
     /// Reads the keys without actually locking them. Tests of concurrent transactions use real peers instead.
     func lock(_ keys: [[UInt8]], _ mode: LockedKeys.Mode, valueBytesMax: Int?, until deadline: Int64) async throws -> (any KeyLocks)? {
         lockRequests.withLock { $0.append((ClusterClock.monotonicNanoseconds, deadline)) }
-        if keys.contains(Self.contended) { try await Task.sleep(for: .milliseconds(50)) }
+        if keys.contains(Self.contended) {
+            try await Task.sleep(for: .milliseconds(50))
+        }
         return supportsLocks ? Snapshot(store: self, values: values.withLock { $0 }) : nil
     }
 
@@ -141,31 +170,43 @@ final class MemoryStore: KeyStore {
         subscript(key: [UInt8]) -> LockedEntry {
             LockedEntry(stored: values[key], valueBytesMax: store.valueBytesMax.load(ordering: .relaxed))
         }
+
         /// Simulates a lost lock for every key that starts with `lost`.
         func writeIfLocked(_ change: KeyChange, to key: [UInt8], isOverwrite: Bool) async throws -> Bool {
-            if key.starts(with: "lost".utf8) { return false }
+            if key.starts(with: "lost".utf8) {
+                return false
+            }
             try await store.change(key) { _ in (change, ()) }
             return true
         }
+
         func writeWithoutLock(_ change: KeyChange, to key: [UInt8]) async throws {
             try await store.change(key) { _ in (change, ()) }
         }
+
         func countReads() {}
         func release(except retained: Set<[UInt8]>) {}
     }
 
     var now: Stamp { .zero }
+
     func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
-        guard keys.contains(Self.contended) else { return !isStrict }
+        guard keys.contains(Self.contended) else {
+            return !isStrict
+        }
         conflicts.withLock { $0.append(ClusterClock.monotonicNanoseconds) }
         try? await Task.sleep(for: .milliseconds(50))
         return false
     }
-    func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool { true }
+
+    func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
+        true
+    }
 
     /// Returns two keys per page.
     func keys(from cursor: Int) async throws -> (keys: [[UInt8]], next: Int?) {
-        let all = values.withLock { $0.keys.sorted { $0.lexicographicallyPrecedes($1) } }, end = min(cursor + 2, all.count)
+        let all = values.withLock { $0.keys.sorted { $0.lexicographicallyPrecedes($1) } }
+        let end = min(cursor + 2, all.count)
         return (cursor < end ? Array(all[cursor..<end]) : [], end < all.count ? end : nil)
     }
 

@@ -4,13 +4,17 @@ import PeerCacheRedis
 import Testing
 
 /// The error that `eventually` throws if its condition does not become true in time.
-struct TimeoutError: Error, CustomStringConvertible { let description: String }
+struct TimeoutError: Error, CustomStringConvertible {
+    let description: String
+}
 
 /// Polls until the condition is true. The timeout only keeps a failing test from hanging and is not part of the assertion.
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(seconds)
     while ContinuousClock.now < deadline {
-        if try await condition() { return }
+        if try await condition() {
+            return
+        }
         try await Task.sleep(for: .milliseconds(5))
     }
     throw TimeoutError(description: "\(what): not within \(seconds) s")
@@ -18,7 +22,9 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
 
 /// Creates a peer and its Redis port. The caller must run both.
 func makeNode(
-    joining seed: CachePeer?, connectionsMax: Int = 100, options: CacheOptions = .init(),
+    joining seed: CachePeer?,
+    connectionsMax: Int = 100,
+    options: CacheOptions = .init(),
     configure: (inout CachePeerConfiguration) -> Void = { _ in }
 ) throws -> (peer: CachePeer, port: RedisPort) {
     var configuration = CachePeerConfiguration(cluster: "redis")
@@ -27,7 +33,9 @@ func makeNode(
     configuration.memory = .megabytes(16)
     configuration.leaveGrace = .milliseconds(20)
     configuration.logger.logLevel = .error
-    if options == .strict { configuration.minimumPeers = 2 }
+    if options == .strict {
+        configuration.minimumPeers = 2
+    }
     configure(&configuration)
     let peer = try CachePeer(configuration: configuration)
     let databases = ["zero", "one"].map { RedisPort.Database(cache: $0, options: options) }
@@ -36,12 +44,15 @@ func makeNode(
 
 /// Runs `body` with an in-process cluster of `count` peers, each of which has a Redis port.
 func withPorts(
-    _ count: Int, connectionsMax: Int = 100, options: CacheOptions = .init(),
+    _ count: Int,
+    connectionsMax: Int = 100,
+    options: CacheOptions = .init(),
     configure: @escaping (inout CachePeerConfiguration) -> Void = { _ in },
     _ body: ([CachePeer], [RedisPort]) async throws -> Void
 ) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in
-        var peers: [CachePeer] = [], ports: [RedisPort] = []
+        var peers: [CachePeer] = []
+        var ports: [RedisPort] = []
         defer { group.cancelAll() }
         for _ in 0..<count {
             let (peer, port) = try makeNode(joining: peers.first, connectionsMax: connectionsMax, options: options, configure: configure)

@@ -13,7 +13,10 @@ final class RespClient {
     private let inbox: Inbox
     private var received = ByteBuffer()
 
-    private init(_ channel: any Channel, _ inbox: Inbox) { (self.channel, self.inbox) = (channel, inbox) }
+    private init(_ channel: any Channel, _ inbox: Inbox) {
+        self.channel = channel
+        self.inbox = inbox
+    }
 
     /// Connects, runs `body` and closes the connection.
     static func connected(to address: String?, _ body: (RespClient) async throws -> Void) async throws {
@@ -29,10 +32,14 @@ final class RespClient {
         try await body(RespClient(channel, inbox))
     }
 
-    func send(_ text: String) async throws { try await channel.writeAndFlush(ByteBuffer(string: text)) }
+    func send(_ text: String) async throws {
+        try await channel.writeAndFlush(ByteBuffer(string: text))
+    }
 
     /// Sends a command whose arguments are separated by spaces, without waiting for the reply.
-    func write(_ command: String) async throws { try await write(command.split(separator: " ").map(String.init)) }
+    func write(_ command: String) async throws {
+        try await write(command.split(separator: " ").map(String.init))
+    }
 
     func write(_ words: [String]) async throws {
         try await send("*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined())
@@ -51,13 +58,16 @@ final class RespClient {
     /// Sends the commands between `MULTI` and `EXEC`, and returns the reply to `EXEC`.
     func transaction(_ commands: String...) async throws -> Reply {
         try await send((["MULTI"] + commands + ["EXEC"]).map { $0 + "\r\n" }.joined())
-        for _ in 0...commands.count { _ = try await reply() }
+        for _ in 0...commands.count {
+            _ = try await reply()
+        }
         return try await reply()
     }
 
     /// Runs `SCAN` through all pages and returns the keys.
     func scan(_ options: String) async throws -> [Reply] {
-        var cursor = "0", found: [Reply] = []
+        var cursor = "0"
+        var found: [Reply] = []
         repeat {
             guard case .list(let page) = try await execute("SCAN \(cursor) \(options)"), page.count == 2, case .bytes(let next) = page[0],
                 case .list(let keys) = page[1]
@@ -120,7 +130,8 @@ final class RespClient {
             return nil
         }
         bytes.moveReaderIndex(forwardBy: 2)
-        let text = String(line.unicodeScalars.dropFirst()), number = Int(text) ?? 0
+        let text = String(line.unicodeScalars.dropFirst())
+        let number = Int(text) ?? 0
         func items(_ count: Int) -> [Reply]? {
             var items: [Reply] = []
             for _ in 0..<count {
@@ -130,17 +141,26 @@ final class RespClient {
             return items
         }
         switch line.unicodeScalars.first {
-        case "+": return .status(text)
-        case "-": return .error(text)
-        case ":": return .integer(Int64(number))
-        case "_": return .null
-        case "*": return number < 0 ? .nullList : items(number).map { .list($0) }
-        case "%": return items(2 * number).map { .map($0) }
+        case "+":
+            return .status(text)
+        case "-":
+            return .error(text)
+        case ":":
+            return .integer(Int64(number))
+        case "_":
+            return .null
+        case "*":
+            return number < 0 ? .nullList : items(number).map { .list($0) }
+        case "%":
+            return items(2 * number).map { .map($0) }
         case "$", "=":
-            if number < 0 { return .null }
+            if number < 0 {
+                return .null
+            }
             guard let value = bytes.readSlice(length: number), bytes.readSlice(length: 2) != nil else { return nil }
             return .bytes(ByteBuffer(bytes: value.readableBytesView))
-        default: return nil
+        default:
+            return nil
         }
     }
 }
@@ -154,6 +174,7 @@ private final class Inbox: ChannelInboundHandler, Sendable {
         var isEnded = false
         var waiter: EventLoopPromise<Void>?
     }
+
     private let state = Lock(State())
 
     /// Removes and returns the buffered bytes. Returns nil if there are none and the connection has closed.
@@ -165,14 +186,18 @@ private final class Inbox: ChannelInboundHandler, Sendable {
     }
 
     /// Completes the promise once bytes are available or the connection has closed.
-    func wait(_ waiter: EventLoopPromise<Void>) { updateAndNotify { $0.waiter = waiter } }
+    func wait(_ waiter: EventLoopPromise<Void>) {
+        updateAndNotify { $0.waiter = waiter }
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
         updateAndNotify { $0.bytes.writeBuffer(&bytes) }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { updateAndNotify { $0.isEnded = true } }
+    func channelInactive(context: ChannelHandlerContext) {
+        updateAndNotify { $0.isEnded = true }
+    }
 
     private func updateAndNotify(_ change: (inout State) -> Void) {
         let waiter: EventLoopPromise<Void>? = state.withLock { state in

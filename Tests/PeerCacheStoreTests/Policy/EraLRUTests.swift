@@ -20,7 +20,9 @@ import PeerCacheTestTraits
             }
             if cache.cost >= capacity {
                 let victim = cache.evict()
-                guard let name = resident.first(where: { $0.value == victim })?.key else { return log + "?" }
+                guard let name = resident.first(where: { $0.value == victim })?.key else {
+                    return log + "?"
+                }
                 resident[name] = nil
                 log += "-\(name)"
             }
@@ -51,7 +53,9 @@ import PeerCacheTestTraits
         let current = handles.filter { cache.entries.era($0) == cache.era }
         #expect(!current.isEmpty && current.count <= 4)
         let order = cache.entries.handles(cache.policy.lru)
-        for handle in current { cache.hit(handle) }
+        for handle in current {
+            cache.hit(handle)
+        }
         #expect(cache.entries.handles(cache.policy.lru) == order)
         // An entry that was last moved in an earlier era moves to the front, but only on its first hit.
         cache.hit(handles[0])
@@ -63,7 +67,9 @@ import PeerCacheTestTraits
 
     @Test func eraLastsASixteenthOfTurnover() {
         let cache = TestPolicy(.lru)
-        for number in 0..<1600 { cache.insert(key: number) }
+        for number in 0..<1600 {
+            cache.insert(key: number)
+        }
         let start = cache.era
         for number in 0..<1600 {
             cache.evict()
@@ -74,7 +80,8 @@ import PeerCacheTestTraits
 
     @Test func victimIsNeverTheSparedEntry() {
         let cache = TestPolicy(.lru)
-        let (older, newer) = (cache.insert(key: 0), cache.insert(key: 1))
+        let older = cache.insert(key: 0)
+        let newer = cache.insert(key: 1)
         #expect(cache.victim(sparing: older) == newer)
         cache.remove(newer)
         #expect(cache.victim(sparing: older) == 0)

@@ -11,7 +11,9 @@ import PeerCacheTestTraits
 
     @Test func countsExactlyWithoutCollisions() {
         sketch.resize(entries: 4096)
-        for number in 0..<40 { sketch.increment(spread(number), times: number % 16) }
+        for number in 0..<40 {
+            sketch.increment(spread(number), times: number % 16)
+        }
         let wrong = (0..<40).filter { sketch.frequency(spread($0)) != $0 % 16 }
         #expect(wrong.isEmpty)
         #expect(sketch.frequency(spread(1000)) == 0)
@@ -35,19 +37,28 @@ import PeerCacheTestTraits
         sketch.increment(spread(2), times: 7)
         // Increment other keys until just before the sketch halves its counters. This may raise the counters of keys 1 and 2, but cannot
         // lower them.
-        for number in 0..<words * 10 - 20 { sketch.increment(spread(10_000 + number)) }
-        let (first, second) = (sketch.frequency(spread(1)), sketch.frequency(spread(2)))
+        for number in 0..<words * 10 - 20 {
+            sketch.increment(spread(10_000 + number))
+        }
+        let first = sketch.frequency(spread(1))
+        let second = sketch.frequency(spread(2))
         #expect(first >= 12 && second >= 7)
         // Trigger the halving, and let it cover all four slices of the table. These few increments do not touch the eight counters of keys
         // 1 and 2.
-        for number in 0..<10 { sketch.increment(spread(90_000 + number)) }
+        for number in 0..<10 {
+            sketch.increment(spread(90_000 + number))
+        }
         #expect(sketch.frequency(spread(1)) == first / 2)
         #expect(sketch.frequency(spread(2)) == second / 2)
         // The sketch also halved its count of increments, so the next halving comes after five increments per word instead of ten.
-        for number in 0..<words * 5 - 20 { sketch.increment(spread(100_000 + number)) }
+        for number in 0..<words * 5 - 20 {
+            sketch.increment(spread(100_000 + number))
+        }
         let later = sketch.frequency(spread(1))
         #expect(later >= first / 2)
-        for number in 0..<20 { sketch.increment(spread(200_000 + number)) }
+        for number in 0..<20 {
+            sketch.increment(spread(200_000 + number))
+        }
         #expect(sketch.frequency(spread(1)) == later / 2)
     }
 
@@ -69,8 +80,12 @@ import PeerCacheTestTraits
 
     @Test func growingKeepsCountsAndShrinkingFreesMemory() {
         sketch.resize(entries: 8)
-        for number in 0..<5 { sketch.increment(spread(number), times: 9) }
-        for entries in stride(from: 8, through: 70_000, by: 3000) { sketch.resize(entries: entries) }
+        for number in 0..<5 {
+            sketch.increment(spread(number), times: 9)
+        }
+        for entries in stride(from: 8, through: 70_000, by: 3000) {
+            sketch.resize(entries: entries)
+        }
         let tooLow = (0..<5).filter { sketch.frequency(spread($0)) < 9 }
         #expect(tooLow.isEmpty)
         sketch.resize(entries: 100)

@@ -3,10 +3,14 @@
 /// Array-backed entries for testing an eviction policy without a store. Handle 0 means no entry.
 final class PolicyTestEntries: PolicyEntries {
     struct Entry {
-        var hash: UInt32, cost: Int
-        var newer: UInt32 = 0, older: UInt32 = 0
-        var state: UInt8 = 0, era: UInt8 = 0
+        var hash: UInt32
+        var cost: Int
+        var newer: UInt32 = 0
+        var older: UInt32 = 0
+        var state: UInt8 = 0
+        var era: UInt8 = 0
     }
+
     var all = [Entry(hash: 0, cost: 0)]
 
     /// Adds an entry and returns its handle.
@@ -22,16 +26,45 @@ final class PolicyTestEntries: PolicyEntries {
         return UInt32(all.count - 1)
     }
 
-    func hash(_ handle: UInt32) -> UInt32 { all[Int(handle)].hash }
-    func cost(_ handle: UInt32) -> Int { all[Int(handle)].cost }
-    func newer(_ handle: UInt32) -> UInt32 { all[Int(handle)].newer }
-    func older(_ handle: UInt32) -> UInt32 { all[Int(handle)].older }
-    func setNewer(_ handle: UInt32, _ other: UInt32) { all[Int(handle)].newer = other }
-    func setOlder(_ handle: UInt32, _ other: UInt32) { all[Int(handle)].older = other }
-    func state(_ handle: UInt32) -> UInt8 { all[Int(handle)].state }
-    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) { all[Int(handle)].state = all[Int(handle)].state & ~mask | bits & mask }
-    func era(_ handle: UInt32) -> UInt8 { all[Int(handle)].era }
-    func setEra(_ handle: UInt32, _ era: UInt8) { all[Int(handle)].era = era }
+    func hash(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].hash
+    }
+
+    func cost(_ handle: UInt32) -> Int {
+        all[Int(handle)].cost
+    }
+
+    func newer(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].newer
+    }
+
+    func older(_ handle: UInt32) -> UInt32 {
+        all[Int(handle)].older
+    }
+
+    func setNewer(_ handle: UInt32, _ other: UInt32) {
+        all[Int(handle)].newer = other
+    }
+
+    func setOlder(_ handle: UInt32, _ other: UInt32) {
+        all[Int(handle)].older = other
+    }
+
+    func state(_ handle: UInt32) -> UInt8 {
+        all[Int(handle)].state
+    }
+
+    func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
+        all[Int(handle)].state = all[Int(handle)].state & ~mask | bits & mask
+    }
+
+    func era(_ handle: UInt32) -> UInt8 {
+        all[Int(handle)].era
+    }
+
+    func setEra(_ handle: UInt32, _ era: UInt8) {
+        all[Int(handle)].era = era
+    }
 
     /// Returns the handles of a list from front to back.
     func handles(_ list: PolicyList) -> [UInt32] {
@@ -48,13 +81,23 @@ final class PolicyTestEntries: PolicyEntries {
     func faults(_ list: PolicyList) -> [String] {
         let handles = handles(list)
         var faults: [String] = []
-        if handles.count != list.count { faults.append("\(handles.count) entries, counted \(list.count)") }
+        if handles.count != list.count {
+            faults.append("\(handles.count) entries, counted \(list.count)")
+        }
         let cost = handles.reduce(0) { $0 + self.cost($1) }
-        if cost != list.cost { faults.append("costs \(cost), counted \(list.cost)") }
-        if handles.last ?? 0 != list.back { faults.append("ends with \(handles.last ?? 0), not \(list.back)") }
+        if cost != list.cost {
+            faults.append("costs \(cost), counted \(list.cost)")
+        }
+        if handles.last ?? 0 != list.back {
+            faults.append("ends with \(handles.last ?? 0), not \(list.back)")
+        }
         for (position, handle) in handles.enumerated() {
-            if newer(handle) != (position == 0 ? 0 : handles[position - 1]) { faults.append("\(handle) has a wrong newer neighbour") }
-            if state(handle) & PolicyState.queueMask != list.queue { faults.append("\(handle) is marked with another list") }
+            if newer(handle) != (position == 0 ? 0 : handles[position - 1]) {
+                faults.append("\(handle) has a wrong newer neighbour")
+            }
+            if state(handle) & PolicyState.queueMask != list.queue {
+                faults.append("\(handle) is marked with another list")
+            }
         }
         return faults
     }
@@ -67,7 +110,9 @@ final class PolicyTestMemory: PolicyMemory {
     private var sizes: [UnsafeMutableRawPointer: Int] = [:]
     private(set) var faults: [String] = []
 
-    init(limit: Int = .max) { self.limit = limit }
+    init(limit: Int = .max) {
+        self.limit = limit
+    }
 
     func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
         guard self.bytes + bytes <= limit else { return nil }
@@ -80,7 +125,9 @@ final class PolicyTestMemory: PolicyMemory {
 
     func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
         let known = sizes.removeValue(forKey: memory)
-        if known != bytes { faults.append("deallocated \(bytes) bytes of \(known ?? 0)") }
+        if known != bytes {
+            faults.append("deallocated \(bytes) bytes of \(known ?? 0)")
+        }
         self.bytes -= bytes
         memory.deallocate()
     }
@@ -95,14 +142,18 @@ final class TestPolicy {
     var era: UInt8 { clock.era }
 
     init(
-        _ kind: PolicyKind, entriesExpected: Int = 0, movesOnEveryHit: Bool = false,
+        _ kind: PolicyKind,
+        entriesExpected: Int = 0,
+        movesOnEveryHit: Bool = false,
         memory: PolicyTestMemory = PolicyTestMemory()
     ) {
         self.memory = memory
         policy = EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: movesOnEveryHit)
     }
 
-    deinit { policy.releaseMemory(memory) }
+    deinit {
+        policy.releaseMemory(memory)
+    }
 
     var count: Int { policy.count }
     var cost: Int { policy.cost }
@@ -128,8 +179,14 @@ final class TestPolicy {
         policy.replaced(handle, costBefore: costBefore, explicit: explicit, era: era, entries)
     }
 
-    func hit(_ handle: UInt32) { policy.hit(handle, era: era, entries) }
-    func remove(_ handle: UInt32) { policy.removed(handle, entries) }
+    func hit(_ handle: UInt32) {
+        policy.hit(handle, era: era, entries)
+    }
+
+    func remove(_ handle: UInt32) {
+        policy.removed(handle, entries)
+    }
+
     func victim(incoming: Int = 1, sparing spared: UInt32 = 0) -> UInt32 {
         policy.victim(incoming: incoming, sparing: spared, era: era, entries)
     }
@@ -142,13 +199,23 @@ final class TestPolicy {
         return victim
     }
 
-    func isResident(_ handle: UInt32) -> Bool { entries.queue(handle) != 0 }
+    func isResident(_ handle: UInt32) -> Bool {
+        entries.queue(handle) != 0
+    }
 
-    func resizeIfDue() { if policy.isResizeDue { policy.resize(memory) } }
+    func resizeIfDue() {
+        if policy.isResizeDue {
+            policy.resize(memory)
+        }
+    }
 
     /// Resizes the sketch until it has the right size or memory is refused.
     func fit() {
-        for _ in 0..<10_000 where policy.isResizeDue { if !policy.resize(memory) { return } }
+        for _ in 0..<10_000 where policy.isResizeDue {
+            if !policy.resize(memory) {
+                return
+            }
+        }
     }
 }
 
@@ -157,17 +224,37 @@ final class TestSketch {
     let memory = PolicyTestMemory()
     private var sketch = FrequencySketch()
 
-    deinit { sketch.removeAll(memory) }
+    deinit {
+        sketch.removeAll(memory)
+    }
 
     var bytes: Int { sketch.bytes }
     var isEmpty: Bool { sketch.isEmpty }
-    func add(_ uses: UInt64, to hash: UInt32) { sketch.add(uses, to: hash) }
-    func increment(_ hash: UInt32, times: Int = 1) { for _ in 0..<times { sketch.add(1, to: hash) } }
-    func frequency(_ hash: UInt32) -> Int { sketch.frequency(hash) }
-    func removeAll() { sketch.removeAll(memory) }
+
+    func add(_ uses: UInt64, to hash: UInt32) {
+        sketch.add(uses, to: hash)
+    }
+
+    func increment(_ hash: UInt32, times: Int = 1) {
+        for _ in 0..<times {
+            sketch.add(1, to: hash)
+        }
+    }
+
+    func frequency(_ hash: UInt32) -> Int {
+        sketch.frequency(hash)
+    }
+
+    func removeAll() {
+        sketch.removeAll(memory)
+    }
 
     func resize(entries: Int) {
-        for _ in 0..<10_000 where sketch.isResizeDue(entries: entries) { if !sketch.resize(entries: entries, memory) { return } }
+        for _ in 0..<10_000 where sketch.isResizeDue(entries: entries) {
+            if !sketch.resize(entries: entries, memory) {
+                return
+            }
+        }
     }
 }
 

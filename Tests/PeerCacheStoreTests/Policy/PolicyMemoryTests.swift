@@ -26,7 +26,9 @@ import PeerCacheTestTraits
         let slack = max(512, count > 2048 ? LineTable.pieceBytes / 4 : 0) + 64 + count / 500
         let sketch = bytes(.tinyLFU, entries: count)
         #expect(sketch <= 8 * count + slack && sketch >= 4 * count)
-        if count >= 62_500 { #expect(Double(sketch) <= 8.4 * Double(count)) }
+        if count >= 62_500 {
+            #expect(Double(sketch) <= 8.4 * Double(count))
+        }
         #expect(bytes(.lru, entries: count) == 0)
         #expect(bytes(.tinyLFU, entries: 1, expected: count) >= 4 * count)
     }
@@ -36,7 +38,9 @@ import PeerCacheTestTraits
         let cache = TestPolicy(.tinyLFU, memory: PolicyTestMemory(limit: limit))
         var previous = 0
         for number in 0..<20_000 {
-            if cache.cost >= 10_000 { cache.evict() }
+            if cache.cost >= 10_000 {
+                cache.evict()
+            }
             cache.insert(key: number)
             cache.resizeIfDue()
             if cache.bytes != cache.memory.bytes || cache.bytes > limit || cache.bytes < previous {
@@ -54,10 +58,14 @@ import PeerCacheTestTraits
 
     @Test func sketchShrinksWithEntryCount() {
         let cache = TestPolicy(.tinyLFU)
-        for number in 0..<50_000 { cache.insert(key: number) }
+        for number in 0..<50_000 {
+            cache.insert(key: number)
+        }
         cache.fit()
         #expect(cache.bytes > 390_000)
-        for _ in 0..<45_000 { cache.evict() }
+        for _ in 0..<45_000 {
+            cache.evict()
+        }
         cache.fit()
         #expect(cache.bytes < 80_000)
     }
@@ -66,11 +74,17 @@ import PeerCacheTestTraits
         let memory = PolicyTestMemory()
         var table = LineTable()
         for lines in [8, 24, 104, 256, 512, 768, 1280] {
-            for _ in 0..<100 where table.isResizeDue(to: lines) { _ = table.resize(to: lines, memory) }
+            for _ in 0..<100 where table.isResizeDue(to: lines) {
+                _ = table.resize(to: lines, memory)
+            }
             #expect(table.lines == lines)
-            for index in 0..<table.lines { table.line(at: index).storeBytes(of: index, as: Int.self) }
+            for index in 0..<table.lines {
+                table.line(at: index).storeBytes(of: index, as: Int.self)
+            }
             var seen: Set<Int> = []
-            for hash in 0..<UInt32(8192) { seen.insert(table.line(hash).load(as: Int.self)) }
+            for hash in 0..<UInt32(8192) {
+                seen.insert(table.line(hash).load(as: Int.self))
+            }
             #expect(seen == Set(0..<lines))
         }
         table.removeAll(memory)

@@ -13,7 +13,9 @@ import PeerCacheTestTraits
         var run = PolicyRun(kind, seed: seed)
         for step in 0..<3000 {
             run.perform(step)
-            if step % 50 == 0 { run.check("\(kind), step \(step); replay: PEERCACHE_SEED=\(seed)") }
+            if step % 50 == 0 {
+                run.check("\(kind), step \(step); replay: PEERCACHE_SEED=\(seed)")
+            }
         }
         run.evictAll()
     }
@@ -24,7 +26,9 @@ import PeerCacheTestTraits
         var random = SeededRandom(seed: seed)
         var order: [UInt32] = []  // The oldest entry comes first.
         for step in 0..<4000 {
-            if order.count > 60 { #expect(cache.evict() == order.removeFirst(), "replay: PEERCACHE_SEED=\(seed)") }
+            if order.count > 60 {
+                #expect(cache.evict() == order.removeFirst(), "replay: PEERCACHE_SEED=\(seed)")
+            }
             if order.isEmpty || Int.random(in: 0..<3, using: &random) == 0 {
                 order.append(cache.insert(key: step))
             } else {
@@ -51,11 +55,14 @@ private struct PolicyRun {
 
     mutating func perform(_ step: Int) {
         let choice = Int.random(in: 0..<100, using: &random)
-        if choice < 35 || live.isEmpty { return insert(sparesOne: step % 5 == 0) }
+        if choice < 35 || live.isEmpty {
+            return insert(sparesOne: step % 5 == 0)
+        }
         let pick = Int.random(in: 0..<live.count, using: &random)
         let handle = live[pick]
         switch choice {
-        case ..<75: cache.hit(handle)
+        case ..<75:
+            cache.hit(handle)
         case ..<82:
             cache.remove(handle)
             cache.remove(handle)  // The policy must ignore an entry that is no longer in a list.
@@ -68,7 +75,8 @@ private struct PolicyRun {
         case ..<98:
             live[pick] = entries.move(handle)
             cache.policy.moved(to: live[pick], entries)
-        default: cache.policy.resize(cache.memory)
+        default:
+            cache.policy.resize(cache.memory)
         }
     }
 

@@ -12,7 +12,11 @@ import PeerCacheTestTraits
         let cache = TestPolicy(.tinyLFU, entriesExpected: count)
         cache.fit()
         let handles = (0..<count).map { cache.insert(key: $0) }
-        for _ in 0..<uses { for handle in handles { cache.hit(handle) } }
+        for _ in 0..<uses {
+            for handle in handles {
+                cache.hit(handle)
+            }
+        }
         return (cache, handles)
     }
 
@@ -34,7 +38,9 @@ import PeerCacheTestTraits
         let (cache, handles) = full(100, uses: 0)
         cache.entries.all[Int(handles[0])].cost = 100
         cache.replaced(handles[0], costBefore: 1, explicit: false)
-        for handle in handles.dropFirst() { cache.remove(handle) }
+        for handle in handles.dropFirst() {
+            cache.remove(handle)
+        }
         #expect(cache.victim(incoming: 1, sparing: handles[0]) == 0)
         #expect(cache.main.count == 1 && cache.window.count == 0)
     }
@@ -43,12 +49,18 @@ import PeerCacheTestTraits
     /// length if it is read occasionally during the scan.
     @Test func scanDoesNotFlushMainQueue() {
         let (cache, handles) = full(1000, uses: 2)
-        for number in 0..<9000 { _ = replace(1000 + number, in: cache) }
+        for number in 0..<9000 {
+            _ = replace(1000 + number, in: cache)
+        }
         let resident = handles.filter { cache.isResident($0) }
         #expect(resident.count > 800, "\(resident.count) of 1000")
         let hot = resident.prefix(500)
         for number in 0..<100_000 {
-            if number % 1000 == 0 { for handle in hot { cache.hit(handle) } }
+            if number % 1000 == 0 {
+                for handle in hot {
+                    cache.hit(handle)
+                }
+            }
             _ = replace(20_000 + number, in: cache)
         }
         #expect(hot.allSatisfy { cache.isResident($0) })
@@ -56,7 +68,9 @@ import PeerCacheTestTraits
 
     @Test func explicitWritesBypassAdmissionFilter() {
         let (cache, handles) = full(500, uses: 3)
-        for number in 0..<50 { _ = replace(1000 + number, in: cache) }
+        for number in 0..<50 {
+            _ = replace(1000 + number, in: cache)
+        }
         #expect(handles.count { cache.isResident($0) } >= 500 - 40)
         // Explicit writes enter the main queue even though their keys are new. Entering the main queue clears their `admitted` flag.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
@@ -69,7 +83,9 @@ import PeerCacheTestTraits
         let filled = replace(1000, in: cache).handle
         cache.replaced(filled, costBefore: 1, explicit: true)
         cache.entries.setFrequency(filled, 0)
-        for number in 0..<200 { _ = replace(2000 + number, in: cache) }
+        for number in 0..<200 {
+            _ = replace(2000 + number, in: cache)
+        }
         #expect(cache.entries.queue(filled) == 2)
     }
 
@@ -79,23 +95,33 @@ import PeerCacheTestTraits
         var popular: UInt32 = 0
         for round in 0..<4 {
             popular = replace(1000, in: cache).handle
-            for number in 0..<60 { _ = replace(2000 + round * 60 + number, in: cache) }
-            if cache.isResident(popular) { break }
+            for number in 0..<60 {
+                _ = replace(2000 + round * 60 + number, in: cache)
+            }
+            if cache.isResident(popular) {
+                break
+            }
         }
         #expect(cache.entries.queue(popular) == 2)
     }
 
     @Test func capacityAndWindowFollowEntryCount() {
         let (cache, _) = full(2000, uses: 0)
-        for _ in 0..<1000 { cache.remove(cache.victim(incoming: 0)) }
+        for _ in 0..<1000 {
+            cache.remove(cache.victim(incoming: 0))
+        }
         #expect(cache.policy.tinyLFU.capacity == 1001 && (75...85).contains(cache.window.count))
-        for number in 0..<500 { cache.insert(key: 3000 + number) }
+        for number in 0..<500 {
+            cache.insert(key: 3000 + number)
+        }
         #expect(cache.policy.tinyLFU.capacity == 1500 && (115...125).contains(cache.window.count))
     }
 
     @Test func allEntriesAreAdmittedWithoutSketch() {
         let cache = TestPolicy(.tinyLFU)
-        for number in 0..<300 { cache.insert(key: number) }
+        for number in 0..<300 {
+            cache.insert(key: number)
+        }
         let fills = (0..<270).map { replace(1000 + $0, in: cache).handle }
         #expect(fills.allSatisfy { cache.isResident($0) })
     }
@@ -116,7 +142,11 @@ import PeerCacheTestTraits
         for _ in 0..<500 {
             let ratio = Double.random(in: 0...1, using: &random)
             for _ in 0..<4000 {
-                if Double.random(in: 0...1, using: &random) < ratio { climber.hit(entries: 1) } else { climber.missed(entries: 1) }
+                if Double.random(in: 0...1, using: &random) < ratio {
+                    climber.hit(entries: 1)
+                } else {
+                    climber.missed(entries: 1)
+                }
             }
             shares.insert(climber.windowFraction)
             #expect(climber.windowFraction >= 0.01 && climber.windowFraction <= 0.8, "replay: PEERCACHE_SEED=\(seed)")
@@ -127,8 +157,12 @@ import PeerCacheTestTraits
     @Test func climberContinuesWhileHitRatioRisesAndReversesWhenItFalls() {
         var climber = WindowClimber()
         func share(afterHits hits: Int) -> Double {
-            for _ in 0..<hits { climber.hit(entries: 400) }
-            for _ in hits..<4000 { climber.missed(entries: 400) }
+            for _ in 0..<hits {
+                climber.hit(entries: 400)
+            }
+            for _ in hits..<4000 {
+                climber.missed(entries: 400)
+            }
             return climber.windowFraction
         }
         let start = climber.windowFraction
@@ -137,7 +171,9 @@ import PeerCacheTestTraits
         let more = share(afterHits: 2040)
         #expect(more > grown && more - grown < 0.0625)  // The step size has decayed.
         #expect(share(afterHits: 2000) < more)
-        for hits in 2001..<2060 { _ = share(afterHits: hits) }
+        for hits in 2001..<2060 {
+            _ = share(afterHits: hits)
+        }
         #expect(climber.windowFraction == 0.01)
     }
 
@@ -148,11 +184,15 @@ import PeerCacheTestTraits
         let start = cache.policy.tinyLFU.climber.windowFraction
         var key = 10_000
         while cache.policy.tinyLFU.climber.windowFraction == start, key < 40_000 {
-            for handle in handles.prefix(50) { cache.hit(handle) }
+            for handle in handles.prefix(50) {
+                cache.hit(handle)
+            }
             _ = replace(key, in: cache)
             key += 1
         }
-        for number in 0..<20 { _ = replace(50_000 + number, in: cache) }
+        for number in 0..<20 {
+            _ = replace(50_000 + number, in: cache)
+        }
         #expect((140...145).contains(cache.window.count) && cache.count == 1000)
     }
 }

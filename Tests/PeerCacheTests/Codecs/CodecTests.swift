@@ -7,14 +7,19 @@ import PeerCacheTestTraits
 import SwiftProtobuf
 #endif
 
-private struct Page: Codable, Equatable { var title: String, lines: [String], version: UInt64 = 7 }
+private struct Page: Codable, Equatable {
+    var title: String
+    var lines: [String]
+    var version: UInt64 = 7
+}
 
 @Suite(.parallel) struct CodecTests {
     private let page = Page(title: "Kettles", lines: (0..<200).map { "a line of text, number \($0)" })
 
     #if Zstd
     @Test func compressedValuesRoundTripAndAreSmaller() throws {
-        let plain = ValueCodec<Page>.json, codec = plain.compressed()
+        let plain = ValueCodec<Page>.json
+        let codec = plain.compressed()
         let bytes = try codec.encode(page)
         #expect(bytes.readableBytes < (try plain.encode(page).readableBytes) / 3)
         #expect(try codec.decode(bytes) == page)
@@ -48,7 +53,8 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
     }
 
     @Test func decompressedSizeIsLimited() throws {
-        let zeros = [UInt8](repeating: 0, count: 1 << 20), large = ValueCodec<[UInt8]>.bytes.compressed()
+        let zeros = [UInt8](repeating: 0, count: 1 << 20)
+        let large = ValueCodec<[UInt8]>.bytes.compressed()
         let bytes = try large.encode(zeros)
         #expect(bytes.readableBytes < 1000)
         let small = ValueCodec<[UInt8]>.bytes.compressed(inflatedMax: zeros.count - 1)
@@ -62,7 +68,8 @@ private struct Page: Codable, Equatable { var title: String, lines: [String], ve
 
     #if SwiftProtobuf
     @Test func protobufMessagesRoundTrip() throws {
-        let codec = ValueCodec<Google_Protobuf_StringValue>.protobuf, value = Google_Protobuf_StringValue("text")
+        let codec = ValueCodec<Google_Protobuf_StringValue>.protobuf
+        let value = Google_Protobuf_StringValue("text")
         let bytes = try codec.encode(value)
         #expect(Array(bytes.readableBytesView) == [0x0a, 4] + Array("text".utf8))
         #expect(try codec.decode(bytes) == value)

@@ -11,7 +11,9 @@ import Testing
 /// Tests that the instance that loads or writes a value receives the same decoded value as every other instance.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct DecodedValueTests {
     private struct User: Codable, Sendable, Equatable {
-        enum CodingKeys: CodingKey { case name }
+        enum CodingKeys: CodingKey {
+            case name
+        }
 
         var name = "Ada"
         var password = ""

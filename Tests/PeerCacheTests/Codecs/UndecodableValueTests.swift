@@ -85,7 +85,9 @@ import Testing
             }
             let replicas = caches.map { $0.untyped }
             func read(_ key: Int) async throws -> String? {
-                guard key.isMultiple(of: 2) else { return try await caches[0].get(key) }
+                guard key.isMultiple(of: 2) else {
+                    return try await caches[0].get(key)
+                }
                 return try await caches[0].getOrLoad(key) { "loaded" }
             }
             for key in Self.keys {
@@ -103,7 +105,8 @@ import Testing
 
     /// Runs `body` with the caches of two old instances and a new one, after the new one has stored "team" under all keys.
     private func withDeploy(
-        readFrom: Int, loader: @escaping @Sendable (Int) async throws -> String?,
+        readFrom: Int,
+        loader: @escaping @Sendable (Int) async throws -> String?,
         _ body: @escaping @Sendable (_ old: [Cache<Int, String>], _ new: Cache<Int, String>) async throws -> Void
     ) async throws {
         try await withCluster(of: 3, configure: { $0.minimumPeers = 2 }) { peers in
@@ -122,7 +125,9 @@ import Testing
 
     @Test(arguments: [1, 2]) func failedOrCancelledLoadKeepsTheValue(readFrom: Int) async throws {
         try await withDeploy(readFrom: readFrom, loader: { _ in throw SourceDown() }) { old, new in
-            func fail() throws -> String? { throw SourceDown() }
+            func fail() throws -> String? {
+                throw SourceDown()
+            }
             for key in Self.keys {
                 await #expect(throws: (any Error).self) { try await old[0].get(key) }
                 await #expect(throws: (any Error).self) { try await old[0].getMany([key]) }
@@ -215,7 +220,9 @@ import Testing
     }
 
     @Test func undecodableSessionIsKeptAndLoggedWithoutItsContent() async throws {
-        enum Plan: String, Decodable { case free }
+        enum Plan: String, Decodable {
+            case free
+        }
         let log = RecordedLog()
         let peer = try CachePeer.alone { $0.logger = log.logger }
         let sessions = SessionStore(peer, options: .sessions(ttl: .seconds(60)))

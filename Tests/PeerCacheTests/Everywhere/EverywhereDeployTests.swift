@@ -12,16 +12,29 @@ import PeerCacheTestTraits
 /// Tests deploys that change the stored properties of an `everywhere` value.
 @Suite(.simulated, .timeLimit(.minutes(2))) struct EverywhereDeployTests {
     enum Before {
-        struct Rule: Codable, Sendable { var name = "" }
-        struct Flags: Codable, Sendable { var version = 0, rules: [String: [Rule]] = [:] }
-    }
-    enum After {
-        struct Rule: Codable, Sendable { var name = "", limit: Int? }
+        struct Rule: Codable, Sendable {
+            var name = ""
+        }
+
         struct Flags: Codable, Sendable {
-            var version = 0, rules: [String: [Rule]] = [:]
+            var version = 0
+            var rules: [String: [Rule]] = [:]
+        }
+    }
+
+    enum After {
+        struct Rule: Codable, Sendable {
+            var name = ""
+            var limit: Int?
+        }
+
+        struct Flags: Codable, Sendable {
+            var version = 0
+            var rules: [String: [Rule]] = [:]
             var limit: Int? { rules["shop"]?.first?.limit }
         }
     }
+
     struct DatabaseUnavailable: Error {}
 
     final class Database: Sendable {
@@ -37,7 +50,9 @@ import PeerCacheTestTraits
             peer.everywhere("flags", initially: After.Flags(), refreshEvery: .seconds(600)) {
                 try self.row.withLock { row in
                     row.newLoads += 1
-                    if row.isDownForNewVersion { throw DatabaseUnavailable() }
+                    if row.isDownForNewVersion {
+                        throw DatabaseUnavailable()
+                    }
                     return After.Flags(version: row.version, rules: ["shop": [.init(limit: 7)]])
                 }
             }
@@ -45,15 +60,21 @@ import PeerCacheTestTraits
     }
 
     @Test func theFingerprintFindsPropertiesAtAnyDepth() {
-        enum Choice<Payload> { case empty, filled(Payload) }
+        enum Choice<Payload> {
+            case empty
+            case filled(Payload)
+        }
         final class Node<Payload> {
-            var payload: Payload?, parent: Node?
+            var payload: Payload?
+            var parent: Node?
         }
         func containers<Payload>(_ payload: Payload) -> [UInt64] {
             let node = Node<Any>()
-            (node.payload, node.parent) = (payload, node)
+            node.payload = payload
+            node.parent = node
             defer { node.parent = nil }
-            let optionals: [Payload?] = [nil, payload], arrays: [[Payload]] = [[], [payload]]
+            let optionals: [Payload?] = [nil, payload]
+            let arrays: [[Payload]] = [[], [payload]]
             let choices: [Choice<Payload>] = [.empty, .filled(payload)]
             let values: [Any] = [payload, optionals, arrays, ["a": payload], choices, node]
             return values.map { ValueSchema.fingerprint(of: $0) }
@@ -65,14 +86,19 @@ import PeerCacheTestTraits
 
     @Test func aNewOptionalFieldIsNeverNil() async throws {
         try await withCluster(of: 3) { peers in
-            let database = Database(), old = database.before(peers[0])
+            let database = Database()
+            let old = database.before(peers[0])
             try await old.reload()
             let new = peers[1...].map(database.after)
             try await eventually("the new instances have a value") { new.allSatisfy { $0.age != nil } }
             #expect(new.map(\.value.limit) == [7, 7])
             for version in 2...7 {
                 database.row.withLock { $0.version = version }
-                if version % 3 == 0 { try await old.reload() } else { try await new[version % 2].reload() }
+                if version % 3 == 0 {
+                    try await old.reload()
+                } else {
+                    try await new[version % 2].reload()
+                }
                 #expect(old.value.version == version)
                 #expect(new.allSatisfy { $0.value.version == version && $0.value.limit == 7 })
             }
@@ -83,8 +109,17 @@ import PeerCacheTestTraits
     }
 
     @Test func undecodableValueIsCountedAndLogged() async throws {
-        enum Older { enum Plan: String, Codable { case free } }
-        enum Newer { enum Plan: String, Codable { case free, team } }
+        enum Older {
+            enum Plan: String, Codable {
+                case free
+            }
+        }
+        enum Newer {
+            enum Plan: String, Codable {
+                case free
+                case team
+            }
+        }
         let log = RecordedLog()
         try await withTestCluster(2, configure: { $0.logger = log.logger }) { cluster in
             let new = cluster.peers[0].everywhere("plan", initially: Newer.Plan.free, refreshEvery: .seconds(600)) { .team }

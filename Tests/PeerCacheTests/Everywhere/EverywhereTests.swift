@@ -12,17 +12,23 @@ import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(3))) struct EverywhereTests {
     struct Settings: Codable, Sendable, Equatable {
-        var version = 0, text = ""
+        var version = 0
+        var text = ""
     }
+
     struct DatabaseUnavailable: Error {}
 
     /// A data source for the settings that counts its loads and can be made to fail.
     final class Source: Sendable {
-        let version = Atomic(1), loads = Atomic(0), isDown = Atomic(false)
+        let version = Atomic(1)
+        let loads = Atomic(0)
+        let isDown = Atomic(false)
 
         func load() throws -> Settings {
             loads.add(1, ordering: .relaxed)
-            if isDown.load(ordering: .relaxed) { throw DatabaseUnavailable() }
+            if isDown.load(ordering: .relaxed) {
+                throw DatabaseUnavailable()
+            }
             return Settings(version: version.load(ordering: .relaxed), text: String(repeating: "x", count: 600_000))
         }
 
@@ -69,7 +75,8 @@ import PeerCacheTestTraits
         try await withTestCluster(4, prepare: { source.settings($0) }) { cluster in
             for version in 2...4 {
                 source.version.store(version, ordering: .relaxed)
-                let peer = cluster.peers[0], reloading = Task { try await source.settings(peer).reload() }
+                let peer = cluster.peers[0]
+                let reloading = Task { try await source.settings(peer).reload() }
                 try await ClusterClock.sleep(for: .milliseconds(version))
                 try await cluster.kill(cluster.peers[version % 3])  // This may or may not be the reloading peer.
                 reloading.cancel()
@@ -79,7 +86,8 @@ import PeerCacheTestTraits
                     Set(cluster.peers.map { source.settings($0).value.version }).count == 1
                 }
             }
-            let (isolated, others) = (cluster.peers[0], Array(cluster.peers[1...]))
+            let isolated = cluster.peers[0]
+            let others = Array(cluster.peers[1...])
             try await cluster.divide([isolated])
             source.version.store(9, ordering: .relaxed)
             try await source.settings(others[0]).reload()
@@ -90,16 +98,23 @@ import PeerCacheTestTraits
     }
 
     @Test func standalonePeerLoadsTheValue() async throws {
-        let clock = ManualClock(), peer = try CachePeer.alone(clock: clock), source = Source(), settings = source.settings(peer)
+        let clock = ManualClock()
+        let peer = try CachePeer.alone(clock: clock)
+        let source = Source()
+        let settings = source.settings(peer)
         try await settings.reload()
         #expect(settings.value.version == 1)
     }
 
     @Test(arguments: [false, true]) func reloadDoesNotWaitForAHungLoad(isHungReload: Bool) async throws {
-        let peer = try CachePeer.alone(), source = Source(), hungLoad = isHungReload ? 2 : 1
+        let peer = try CachePeer.alone()
+        let source = Source()
+        let hungLoad = isHungReload ? 2 : 1
         let value = peer.everywhere("number", initially: 0, refreshEvery: .seconds(60)) {
             let number = source.loads.add(1, ordering: .relaxed).newValue
-            if number == hungLoad { try await ClusterClock.sleep(for: .seconds(600)) }
+            if number == hungLoad {
+                try await ClusterClock.sleep(for: .seconds(600))
+            }
             return number
         }
         try await eventually("the first load has begun") { source.loads.load(ordering: .relaxed) == 1 }
@@ -132,10 +147,16 @@ import PeerCacheTestTraits
 
     @Test func waitUntilLoadedLoadsWhileDiscoveryFails() async throws {
         struct Broken: PeerDiscovery {
-            func peers() async throws -> [String] { throw DatabaseUnavailable() }
+            func peers() async throws -> [String] {
+                throw DatabaseUnavailable()
+            }
         }
-        let configuration = testConfiguration { ($0.discovery, $0.requestTimeout) = (.custom(Broken()), .milliseconds(300)) }
-        let peer = try CachePeer(configuration: configuration), settings = Source().settings(peer)
+        let configuration = testConfiguration {
+            $0.discovery = .custom(Broken())
+            $0.requestTimeout = .milliseconds(300)
+        }
+        let peer = try CachePeer(configuration: configuration)
+        let settings = Source().settings(peer)
         try await withGracefulShutdown(peer) {
             try await eventually("the peer listens") { peer.address != nil }
             try await settings.waitUntilLoaded()
@@ -145,7 +166,8 @@ import PeerCacheTestTraits
     }
 
     @Test func waitUntilLoadedReportsTheLoadersErrorAndOutlastsFailures() async throws {
-        let peer = try CachePeer.alone(), source = Source()
+        let peer = try CachePeer.alone()
+        let source = Source()
         source.isDown.store(true, ordering: .relaxed)
         let settings = source.settings(peer)
         try await eventually("the timeout names the loader's error") {
@@ -193,15 +215,17 @@ import PeerCacheTestTraits
     @Test func badRequestsChangeNothing() async throws {
         let source = Source()
         try await withTestCluster(2, prepare: { source.settings($0) }) { cluster in
-            let peer = cluster.peers[0], other = cluster.peers[1], before = other.everywhereValues.all.count
+            let peer = cluster.peers[0]
+            let other = cluster.peers[1]
+            let before = other.everywhereValues.all.count
             var random = SeededRandom(seed: 5)
             for round in 0..<300 {
                 let name =
                     round % 2 == 0
                     ? Array("settings".utf8)
                     : (0..<Int.random(in: 0...128, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random) }
-                let stamp = Stamp(clock: random.next() >> UInt64.random(in: 0...63, using: &random), origin: 7),
-                    type = UInt32.random(in: 0...(.max), using: &random)
+                let stamp = Stamp(clock: random.next() >> UInt64.random(in: 0...63, using: &random), origin: 7)
+                let type = UInt32.random(in: 0...(.max), using: &random)
                 let known = round % 4 == 0 ? peer.everywhereValues.all[0].typeFingerprint : type
                 let message = Message(.compareEverywhere(stamp, placement: stamp.clock), cache: name, fingerprint: known)
                 try #require(await peer.cluster.call(other.cluster.me, message, timeout: peer.cluster.defaultTimeout).status != nil)
@@ -216,7 +240,8 @@ import PeerCacheTestTraits
 
     /// Concurrent readers must never see a partially replaced value. After a reader has seen one value, it must never see an older one.
     @Test(.realTime) func concurrentReadersSeeConsistentValues() async throws {
-        let peer = try CachePeer.alone(), source = Source()
+        let peer = try CachePeer.alone()
+        let source = Source()
         let value = peer.everywhere("pairs", initially: [0, 0], refreshEvery: .seconds(60)) {
             let number = source.loads.add(1, ordering: .relaxed).newValue
             return [number, number]
@@ -224,7 +249,8 @@ import PeerCacheTestTraits
         await withTaskGroup(of: Bool.self) { group in
             for _ in 0..<3 {
                 group.addTask { @concurrent in
-                    var last = 0, isConsistent = true
+                    var last = 0
+                    var isConsistent = true
                     while !source.isDown.load(ordering: .relaxed) {
                         for _ in 0..<1000 {
                             let pair = value.value
@@ -236,9 +262,13 @@ import PeerCacheTestTraits
                     return isConsistent
                 }
             }
-            for _ in 0..<200 { try? await value.reload() }
+            for _ in 0..<200 {
+                try? await value.reload()
+            }
             source.isDown.store(true, ordering: .relaxed)
-            for await isConsistent in group { #expect(isConsistent) }
+            for await isConsistent in group {
+                #expect(isConsistent)
+            }
         }
         #expect(value.value[0] >= 200)
     }

@@ -16,6 +16,7 @@ import PeerCacheTestTraits
         private let state = Lock<(queries: [[Int]], isDown: Bool)>(([], false))
 
         var queries: [[Int]] { state.withLock { $0.queries } }
+
         var isDown: Bool {
             get { state.withLock { $0.isDown } }
             set { state.withLock { $0.isDown = newValue } }
@@ -24,20 +25,28 @@ import PeerCacheTestTraits
         /// Returns values for the odd keys only.
         func rows(_ keys: [Int]) throws -> [Int: Loaded<String>] {
             state.withLock { $0.queries.append(keys) }
-            if isDown { throw Failure() }
+            if isDown {
+                throw Failure()
+            }
             return Dictionary(uniqueKeysWithValues: keys.filter { !$0.isMultiple(of: 2) }.map { ($0, Loaded("row \($0)")) })
         }
     }
 
     private func cache(_ peer: CachePeer, _ database: Database, batch: Int = 1_000) -> Cache<Int, String> {
         peer.cache(
-            "rows", key: Int.self, value: String.self, codec: .utf8, options: .init(nearFor: .zero, absentFor: .seconds(60)), batch: batch
+            "rows",
+            key: Int.self,
+            value: String.self,
+            codec: .utf8,
+            options: .init(nearFor: .zero, absentFor: .seconds(60)),
+            batch: batch
         ) { try database.rows($0) }
     }
 
     @Test func getManyRunsOneQueryPerOwner() async throws {
         try await withCluster(of: 2) { peers in
-            let database = Database(), caches = peers.map { cache($0, database) }
+            let database = Database()
+            let caches = peers.map { cache($0, database) }
             let values = try await caches[0].getMany(0..<200)
             #expect(values.count == 100 && values.allSatisfy { $0.value == "row \($0.key)" })
             #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key is loaded once")
@@ -51,7 +60,8 @@ import PeerCacheTestTraits
 
     @Test func batchSizeIsLimited() async throws {
         try await withCluster(of: 1) { peers in
-            let database = Database(), cache = cache(peers[0], database, batch: 30)
+            let database = Database()
+            let cache = cache(peers[0], database, batch: 30)
             let values = try await cache.getMany(0..<100)
             #expect(values.count == 50)
             #expect(database.queries.allSatisfy { $0.count <= 30 } && database.queries.flatMap { $0 }.sorted() == Array(0..<100))
@@ -60,7 +70,8 @@ import PeerCacheTestTraits
 
     @Test func singleReadsShareAQuery() async throws {
         try await withCluster(of: 1) { peers in
-            let database = Database(), cache = cache(peers[0], database)
+            let database = Database()
+            let cache = cache(peers[0], database)
             let readers = (0..<50).map { key in Task { try await cache.get(key) } }
             for (key, reader) in readers.enumerated() {
                 let value = try await reader.value
@@ -72,7 +83,8 @@ import PeerCacheTestTraits
 
     @Test func failedQueryIsNotCachedAsAbsent() async throws {
         try await withCluster(of: 1) { peers in
-            let database = Database(), cache = cache(peers[0], database)
+            let database = Database()
+            let cache = cache(peers[0], database)
             database.isDown = true
             await #expect(throws: Failure.self) { try await cache.getMany(0..<10) }
             database.isDown = false
@@ -84,15 +96,23 @@ import PeerCacheTestTraits
     /// A removal during a query discards the result for that key only.
     @Test func eachKeyHasItsOwnLease() async throws {
         try await withCluster(of: 1) { peers in
-            let calls = Lock(0), isOpen = Lock(false)
+            let calls = Lock(0)
+            let isOpen = Lock(false)
             let cache = peers[0].cache(
-                "rows", key: Int.self, value: String.self, codec: .utf8, options: .init(nearFor: .zero), batch: 100
+                "rows",
+                key: Int.self,
+                value: String.self,
+                codec: .utf8,
+                options: .init(nearFor: .zero),
+                batch: 100
             ) { keys in
                 let call = calls.withLock { calls in
                     calls += 1
                     return calls
                 }
-                while !isOpen.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
+                while !isOpen.withLock({ $0 }) {
+                    try await ClusterClock.sleep(for: .milliseconds(5))
+                }
                 return Dictionary(uniqueKeysWithValues: keys.map { ($0, Loaded("call \(call)")) })
             }
             let reader = Task { try await cache.getMany([1, 2]) }
@@ -110,13 +130,17 @@ import PeerCacheTestTraits
     }
 
     @Test func cancellingOneCallerDoesNotCancelTheBatch() async throws {
-        let calls = Lock(0), isOpen = Lock(false)
+        let calls = Lock(0)
+        let isOpen = Lock(false)
         let batcher = LoadBatcher<Int, String>(countMax: 2, TaskOwner(countMax: 10)) { keys in
             calls.withLock { $0 += 1 }
-            while !isOpen.withLock({ $0 }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
+            while !isOpen.withLock({ $0 }) {
+                try await ClusterClock.sleep(for: .milliseconds(5))
+            }
             return [1: Loaded("one")]
         }
-        let first = Task { try await batcher.load(1)?.value }, second = Task { try await batcher.load(2)?.value }
+        let first = Task { try await batcher.load(1)?.value }
+        let second = Task { try await batcher.load(2)?.value }
         try await eventually("the loader is running") { calls.withLock { $0 } == 1 }
         second.cancel()
         await #expect(throws: CancellationError.self) { try await second.value }
@@ -133,6 +157,8 @@ import PeerCacheTestTraits
         async let first = cache.get(forms[0])
         async let second = cache.get(forms[1])
         #expect(try await [first, second] == forms.map { Array($0.utf8) })
-        for form in forms { try await cache.expect(form, Array(form.utf8)) }
+        for form in forms {
+            try await cache.expect(form, Array(form.utf8))
+        }
     }
 }

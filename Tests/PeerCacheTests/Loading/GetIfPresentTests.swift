@@ -10,7 +10,12 @@ import PeerCacheTestTraits
 @Suite(.simulated, .timeLimit(.minutes(2))) struct GetIfPresentTests {
     typealias Kind = LoadingFixture.Kind
 
-    private func expect(_ value: String?, _ key: Int, _ fixture: LoadingFixture, sourceLocation: SourceLocation = #_sourceLocation)
+    private func expect(
+        _ value: String?,
+        _ key: Int,
+        _ fixture: LoadingFixture,
+        sourceLocation: SourceLocation = #_sourceLocation
+    )
         async throws
     {
         for cache in fixture.caches {
@@ -22,7 +27,9 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func returnsOnlyCachedValues(kind: Kind) async throws {
         try await LoadingFixture.with(kind) { fixture in
             fixture.source.answers(.value("loaded"))
-            for key in 0..<8 { try await expect(nil, key, fixture) }
+            for key in 0..<8 {
+                try await expect(nil, key, fixture)
+            }
             #expect(fixture.source.loads == 0)
             for key in 0..<8 {
                 #expect(try await fixture.caches[key % 2].get(key) == "loaded")
@@ -63,25 +70,33 @@ import PeerCacheTestTraits
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
             try await cluster.settle()
             try await caches[0].set(1, 1)
-            let key = caches[0].untyped.key(1.keyBytes), id = caches[0].untyped.cluster.table.routing.owner(key.hash)
+            let key = caches[0].untyped.key(1.keyBytes)
+            let id = caches[0].untyped.cluster.table.routing.owner(key.hash)
             let queue = try #require(caches.first { $0.untyped.cluster.me == id }).untyped.updateQueue
             let first = await queue.acquireUpdateLock(key.bytes, isWanted: true)
-            for cache in caches { #expect(try await cache.getIfPresent(1) == 1) }
+            for cache in caches {
+                #expect(try await cache.getIfPresent(1) == 1)
+            }
             queue.release(key.bytes, first)
             #expect(await queue.acquireUpdateLock(key.bytes, isWanted: true) == first + 1)
         }
     }
 
     @Test func replicasServeReadsAfterTheOwnerIsKilled() async throws {
-        let source = TestSource(), options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
+        let source = TestSource()
+        let options = CacheOptions(copies: 3, ackedBy: 2, nearFor: .zero)
         let make: @Sendable (CachePeer) -> Cache<Int, String> = { peer in
             peer.cache("c", key: Int.self, value: String.self, options: options) { _ in try await source.load() }
         }
         try await withTestCluster(3, prepare: { _ = make($0) }) { cluster in
-            for key in 0..<30 { try await make(cluster.peers[0]).set(key, "\(key)") }
+            for key in 0..<30 {
+                try await make(cluster.peers[0]).set(key, "\(key)")
+            }
             try await cluster.kill(cluster.peers[0])
             for peer in cluster.peers {
-                for key in 0..<30 { #expect(try await make(peer).getIfPresent(key) == "\(key)") }
+                for key in 0..<30 {
+                    #expect(try await make(peer).getIfPresent(key) == "\(key)")
+                }
             }
             #expect(source.loads == 0)
         }

@@ -17,14 +17,19 @@ import PeerCacheTestTraits
     private final class Gate: Sendable {
         private let state = Lock<(calls: Int, isOpen: Bool)>((0, false))
         var calls: Int { state.withLock { $0.calls } }
-        func open() { state.withLock { $0.isOpen = true } }
+
+        func open() {
+            state.withLock { $0.isOpen = true }
+        }
 
         func wait() async throws -> Int {
             let call = state.withLock { state in
                 state.calls += 1
                 return state.calls
             }
-            while !state.withLock({ $0.isOpen }) { try await ClusterClock.sleep(for: .milliseconds(5)) }
+            while !state.withLock({ $0.isOpen }) {
+                try await ClusterClock.sleep(for: .milliseconds(5))
+            }
             return call
         }
     }
@@ -39,13 +44,16 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func oneClosureRunsForAllCallers(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let gate = Gate()
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
                 let readers = (0..<9).map { number in
                     Task { try await fixture.caches[number % fixture.caches.count].getOrLoad(key) { "from \(try await gate.wait())" } }
                 }
                 try await waitForCoalescedReads(fixture, before + 8)
                 gate.open()
-                for reader in readers { #expect(try await reader.value == "from 1") }
+                for reader in readers {
+                    #expect(try await reader.value == "from 1")
+                }
                 #expect(gate.calls == 1)
                 try await fixture.expect("from 1", key)
             }
@@ -55,8 +63,9 @@ import PeerCacheTestTraits
     @Test(arguments: Kind.allCases) func waiterTakesOverFromACancelledCaller(kind: Kind) async throws {
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let blocked = Gate(), next = Gate(),
-                    before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let blocked = Gate()
+                let next = Gate()
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.wait())" } } }
@@ -64,7 +73,9 @@ import PeerCacheTestTraits
                 first.cancel()
                 await #expect(throws: CancellationError.self) { try await first.value }
                 next.open()
-                for other in others { #expect(try await other.value == "next 1") }
+                for other in others {
+                    #expect(try await other.value == "next 1")
+                }
                 #expect(blocked.calls == 1 && next.calls == 1)
             }
         }
@@ -75,16 +86,20 @@ import PeerCacheTestTraits
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
-            let untyped = cache.untyped, key = untyped.key(1.keyBytes)
+            let untyped = cache.untyped
+            let key = untyped.key(1.keyBytes)
             guard case .lease(let lease) = await untyped.joinLoad(key, callerCanLoad: true) else { throw Failure() }
             async let read = untyped.joinLoad(key, callerCanLoad: false)
             try await waitForCoalescedReads(fixture, 1)
             try await cache.set(1, "row")
             _ = await untyped.end(lease, of: key, .abandoned)
             switch await read {
-            case .value(let value): #expect(isOwner && value.bytes.readableBytes == 3)
-            case .notServing: #expect(!isOwner)
-            case let other: Issue.record("the read ended with \(other)")
+            case .value(let value):
+                #expect(isOwner && value.bytes.readableBytes == 3)
+            case .notServing:
+                #expect(!isOwner)
+            case let other:
+                Issue.record("the read ended with \(other)")
             }
         }
     }
@@ -94,13 +109,16 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(kind, { $0.absentFor = .seconds(60) }) { fixture in
             fixture.source.answers(.value("row"))
             for key in 0..<4 {
-                let gate = Gate(), before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let gate = Gate()
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { (try? await gate.wait()).map { "\($0)" } } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 let readers = fixture.caches.map { cache in Task { try await cache.get(key) } }
                 try await waitForCoalescedReads(fixture, before + readers.count)
                 first.cancel()
-                for reader in readers { #expect(try await reader.value == "row") }
+                for reader in readers {
+                    #expect(try await reader.value == "row")
+                }
                 _ = await first.result
             }
         }
@@ -110,14 +128,19 @@ import PeerCacheTestTraits
     @Test func cancelledWaiterNeverRunsItsClosure() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
             for key in 0..<6 {
-                let blocked = Gate(), never = Gate(),
-                    before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let blocked = Gate()
+                let never = Gate()
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.wait())" } } }
                 try await waitForCoalescedReads(fixture, before + others.count)
-                for other in others { other.cancel() }
-                for other in others { await #expect(throws: CancellationError.self) { try await other.value } }
+                for other in others {
+                    other.cancel()
+                }
+                for other in others {
+                    await #expect(throws: CancellationError.self) { try await other.value }
+                }
                 first.cancel()
                 await #expect(throws: CancellationError.self) { try await first.value }
                 #expect(try await fixture.caches[1].getOrLoad(key) { "last" } == "last")
@@ -196,7 +219,8 @@ import PeerCacheTestTraits
     /// If one caller's closure hangs, the other callers wait for half of `loadTimeout`. One of them then runs its own closure.
     @Test func secondCallerLoadsIfTheFirstIsSlow() async throws {
         try await LoadingFixture.with(.fast, hasLoader: false, { $0.loadTimeout = .seconds(4) }) { fixture in
-            let slow = Gate(), fast = Gate()
+            let slow = Gate()
+            let fast = Gate()
             fast.open()
             let first = Task { try await fixture.caches[0].getOrLoad(1) { "slow \(try await slow.wait())" } }
             try await eventually("the closure is running") { slow.calls == 1 }
@@ -212,10 +236,12 @@ import PeerCacheTestTraits
             func cache(_ peer: CachePeer) -> Cache<Int, String> {
                 peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             }
-            let caches = peers.map(cache), gate = Gate()
+            let caches = peers.map(cache)
+            let gate = Gate()
             let next = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
             let leaving = cache(next)
-            var holder: Task<String?, any Error>?, others: [Task<String?, any Error>] = []
+            var holder: Task<String?, any Error>?
+            var others: [Task<String?, any Error>] = []
             try await withGracefulShutdown(next) {
                 try await eventually("the third peer has joined") {
                     next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 }
@@ -225,7 +251,9 @@ import PeerCacheTestTraits
                 try await eventually("the closure is running") { gate.calls == 1 }
                 others = caches.map { cache in Task { try await cache.getOrLoad(key) { "next" } } }
             }
-            for other in others { #expect(try await other.value == "next") }
+            for other in others {
+                #expect(try await other.value == "next")
+            }
             holder?.cancel()
         }
     }

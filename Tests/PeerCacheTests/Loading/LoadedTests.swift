@@ -13,7 +13,9 @@ import PeerCacheTestTraits
 
         var previousValues: [String?] { state.withLock { $0.previous } }
 
-        func setResult(_ next: Loaded<String>) { state.withLock { $0.next = next } }
+        func setResult(_ next: Loaded<String>) {
+            state.withLock { $0.next = next }
+        }
 
         func load(_ old: String?) -> Loaded<String> {
             state.withLock { state in
@@ -24,14 +26,20 @@ import PeerCacheTestTraits
     }
 
     private func withCaches(
-        _ kind: LoadingFixture.Kind, _ options: CacheOptions = .init(),
+        _ kind: LoadingFixture.Kind,
+        _ options: CacheOptions = .init(),
         _ body: ([Cache<Int, String>], Source, LoadingFixture) async throws -> Void
     ) async throws {
-        let source = Source(), isStrict = kind == .strict
+        let source = Source()
+        let isStrict = kind == .strict
         try await withCluster(of: isStrict ? 3 : 2, configure: { $0.minimumPeers = isStrict ? 2 : nil }) { peers in
             var options = options
             options.nearFor = .zero
-            if isStrict { (options.copies, options.readFrom, options.ackedBy) = (3, 2, 2) }
+            if isStrict {
+                options.copies = 3
+                options.readFrom = 2
+                options.ackedBy = 2
+            }
             let caches = peers.map {
                 $0.cache("c", key: Int.self, value: String.self, codec: .utf8, options: options) { _, old in source.load(old) }
             }
@@ -43,15 +51,21 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderSetsTheTTL(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(3_600))) { caches, source, _ in
             source.setResult(Loaded("short", ttl: .seconds(60)))
-            for cache in caches { try await cache.expect(1, "short") }
+            for cache in caches {
+                try await cache.expect(1, "short")
+            }
             let remaining = try #require(try await caches[0].explain(1).ttlLeftMilliseconds)
             #expect(1...60_000 ~= remaining)
             // The loader's TTL also applies to a cached absence.
             source.setResult(Loaded(nil, ttl: .seconds(60)))
-            for cache in caches { try await cache.expect(2, nil) }
+            for cache in caches {
+                try await cache.expect(2, nil)
+            }
             #expect(source.previousValues == [nil, nil])
             source.setResult(Loaded(nil))
-            for cache in caches { try await cache.expect(3, nil) }
+            for cache in caches {
+                try await cache.expect(3, nil)
+            }
             #expect(source.previousValues.count == 2 + caches.count)
         }
     }
@@ -59,7 +73,9 @@ import PeerCacheTestTraits
     @Test(arguments: LoadingFixture.Kind.allCases) func loaderReceivesTheExpiredValue(kind: LoadingFixture.Kind) async throws {
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
             source.setResult(Loaded("new"))
-            for key in 0..<4 { fixture.storeOnAllPeers("old", key, secondsAgo: 90) }
+            for key in 0..<4 {
+                fixture.storeOnAllPeers("old", key, secondsAgo: 90)
+            }
             try await caches[0].expect(0, "new")
             #expect(source.previousValues == ["old"])
             // A removed value is not passed to the loader.
@@ -84,9 +100,13 @@ import PeerCacheTestTraits
         try await withCaches(kind, CacheOptions(ttl: .seconds(60), staleFor: .seconds(60))) { caches, source, fixture in
             fixture.storeOnAllPeers("old", secondsAgo: 90)
             source.setResult(Loaded("partial", isStored: false))
-            for cache in caches { try await cache.expect(1, "partial") }
+            for cache in caches {
+                try await cache.expect(1, "partial")
+            }
             source.setResult(Loaded(nil, isStored: false))
-            for cache in caches { try await cache.expect(1, nil) }
+            for cache in caches {
+                try await cache.expect(1, nil)
+            }
             #expect(source.previousValues == Array(repeating: "old", count: 2 * caches.count), "the cached entry is unchanged")
         }
     }
@@ -103,7 +123,9 @@ import PeerCacheTestTraits
                 }
                 try await caches[1].removeAll(tagged: "t")
                 source.setResult(Loaded("new"))
-                for cache in caches { try await cache.expect(key, "new") }
+                for cache in caches {
+                    try await cache.expect(key, "new")
+                }
             }
         }
     }
@@ -126,7 +148,9 @@ import PeerCacheTestTraits
                 }
             }
             try await cache.removeAll(tagged: "t")
-            for key in 0..<6 { try await fixture.expect(key.isMultiple(of: 2) ? nil : "changed", key) }
+            for key in 0..<6 {
+                try await fixture.expect(key.isMultiple(of: 2) ? nil : "changed", key)
+            }
         }
     }
 }

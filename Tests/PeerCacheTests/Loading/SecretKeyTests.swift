@@ -14,7 +14,9 @@ import PeerCacheTestTraits
     }
 
     @Test func loadTimeoutsHideTheKey() async throws {
-        let peer = try CachePeer.alone(), source = TestSource(), cache = sessions(peer) { _ in try await source.load() }
+        let peer = try CachePeer.alone()
+        let source = TestSource()
+        let cache = sessions(peer) { _ in try await source.load() }
         source.answers(.hang)
         let error = try #require(try await expectError(.loadTimedOut) { _ = try await cache.get("8d1f0c3a") })
         #expect(!"\(error)".contains("8d1f0c3a"))
@@ -22,10 +24,12 @@ import PeerCacheTestTraits
     }
 
     @Test func ambiguousKeysAreHidden() async throws {
-        let peer = try CachePeer.alone(), cache = sessions(peer) { _ in nil }
+        let peer = try CachePeer.alone()
+        let cache = sessions(peer) { _ in nil }
         try await cache.set("8d1f0c3a\u{E9}", "Ada")
         let error = try #require(
-            try await expectError(.ambiguousKeys) { _ = try await cache.getMany(["8d1f0c3a\u{E9}", "8d1f0c3ae\u{301}"]) })
+            try await expectError(.ambiguousKeys) { _ = try await cache.getMany(["8d1f0c3a\u{E9}", "8d1f0c3ae\u{301}"]) }
+        )
         #expect(!"\(error)".contains("8d1f0c3a"))
         withExtendedLifetime(peer) {}
     }

@@ -14,12 +14,16 @@ import PeerCacheTestTraits
 
 @Suite(.simulated, .timeLimit(.minutes(2))) struct MetricTests {
     @Test func everyCounterHasOneMetricAndMetricNamesAreValid() {
-        var caches: [CacheCounter] = [], peers: [PeerCounter] = []
+        var caches: [CacheCounter] = []
+        var peers: [PeerCounter] = []
         for metric in Metric.all {
             switch metric.source {
-            case .caches(let counters): caches += counters.map(\.counter)
-            case .peer(let counter): peers.append(counter)
-            case .read: break
+            case .caches(let counters):
+                caches += counters.map(\.counter)
+            case .peer(let counter):
+                peers.append(counter)
+            case .read:
+                break
             }
             #expect(metric.name.wholeMatch(of: /[a-z][a-z0-9_]*/) != nil && !metric.help.isEmpty && !metric.help.contains("\n"))
             #expect((metric.kind == .counter) == metric.name.hasSuffix("_total"), "\(metric.name)")
@@ -32,7 +36,9 @@ import PeerCacheTestTraits
     @Test func everyMetricIsDocumented() throws {
         let path = #filePath.replacing(/Tests.PeerCacheTests.+/, with: "Sources/PeerCache/Documentation.docc/Metrics.md")
         let page = try String(contentsOfFile: path, encoding: .utf8)
-        for metric in Metric.all { #expect(page.contains("`\(metric.name)`"), "\(metric.name)") }
+        for metric in Metric.all {
+            #expect(page.contains("`\(metric.name)`"), "\(metric.name)")
+        }
     }
 
     @Test(.realTime) func thePageIsInPrometheusFormat() async throws {
@@ -43,7 +49,9 @@ import PeerCacheTestTraits
         }
         try await withCluster(of: 2, configure: configure) { peers in
             let cache = peers.map { $0.cache("a \"b\"\\c\nd", key: Int.self, value: String.self) { "\($0)" } }[0]
-            for id in 0..<50 { _ = try await cache.get(id) }
+            for id in 0..<50 {
+                _ = try await cache.get(id)
+            }
             try await cache.set(1, "x")
             try await peers[0].everywhere("rates", initially: 0, refreshEvery: .seconds(60)) { 1 }.reload()
             let page = String(buffer: MetricsPage.text(peers[0].statistics))
@@ -74,15 +82,20 @@ import PeerCacheTestTraits
         let metrics = TestMetrics()
         try await withCluster(of: 2, configure: { $0.metricsFactory = metrics }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self) { "\($0)" }
-            for id in 0..<500 { _ = try await cache.get(id) }
+            for id in 0..<500 {
+                _ = try await cache.get(id)
+            }
             let labels = [("cluster", "test"), ("cache", "c")]
             for metric in Metric.all where !metric.isProcessMetric && metric.label == nil {
                 let labels = metric.isPerCache ? labels : [("cluster", "test")]
                 try await eventually("\(metric.name) is reported") {
                     switch metric.kind {
-                    case .counter: (try? metrics.expectCounter(metric.fullName, labels)) != nil
-                    case .gauge: (try? metrics.expectRecorder(metric.fullName, labels)) != nil
-                    case .histogram: (try? metrics.expectTimer(metric.fullName, labels)) != nil
+                    case .counter:
+                        (try? metrics.expectCounter(metric.fullName, labels)) != nil
+                    case .gauge:
+                        (try? metrics.expectRecorder(metric.fullName, labels)) != nil
+                    case .histogram:
+                        (try? metrics.expectTimer(metric.fullName, labels)) != nil
                     }
                 }
             }
@@ -99,8 +112,16 @@ import PeerCacheTestTraits
         let peer = try CachePeer(configuration: configuration)
         _ = peer.cache("c", key: Int.self, value: String.self)
         await withTaskGroup(of: Void.self) { group in
-            group.addTask { for _ in 0..<300 { _ = peer.cache("c", key: Int.self, value: Int.self) } }
-            group.addTask { for _ in 0..<300 { peer.metrics.reporter?.report(peer.statistics) } }
+            group.addTask {
+                for _ in 0..<300 {
+                    _ = peer.cache("c", key: Int.self, value: Int.self)
+                }
+            }
+            group.addTask {
+                for _ in 0..<300 {
+                    peer.metrics.reporter?.report(peer.statistics)
+                }
+            }
         }
         #expect(peer.engine.caches.all.count == 1)
     }
@@ -110,7 +131,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 1, configure: { $0.metricsFactory = metrics }) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self)
             let sets = try metrics.expectCounter("peercache_sets_total", [("cluster", "test"), ("cache", "c")])
-            for id in 0..<5 { try await cache.set(id, "x") }
+            for id in 0..<5 {
+                try await cache.set(id, "x")
+            }
             try await eventually("the sets are reported") { sets.totalValue == 5 }
             _ = peers[0].cache("c", key: Int.self, value: Int.self)
             try await cache.set(1, "x")
@@ -123,7 +146,9 @@ import PeerCacheTestTraits
     @Test func getOrLoadCountsLoadsAsMisses() async throws {
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("pages", key: Int.self, value: String.self) }
-            for key in 0..<40 { #expect(try await caches[key % 2].getOrLoad(key) { "page \(key)" } == "page \(key)") }
+            for key in 0..<40 {
+                #expect(try await caches[key % 2].getOrLoad(key) { "page \(key)" } == "page \(key)")
+            }
             func sum(_ path: KeyPath<PeerSnapshot.Cache, UInt64>) -> UInt64 {
                 peers.reduce(0) { $0 + ($1.snapshot().caches["pages"]?[keyPath: path] ?? 0) }
             }
@@ -138,9 +163,15 @@ import PeerCacheTestTraits
         try await withCluster(of: 1, configure: { $0.memory = .megabytes(2) }) { peers in
             let pages = peers[0].cache("pages", key: Int.self, value: [UInt8].self)
             let sessions = peers[0].cache("sessions", key: Int.self, value: [UInt8].self)
-            for key in 0..<100 { try await sessions.set(key, [1]) }
-            for key in 0..<1_000 { try await pages.set(key, [UInt8](repeating: 1, count: 10_000)) }
-            func evictions(_ cache: UntypedCache) -> Int { peers[0].engine.store.evictions(of: cache.index) }
+            for key in 0..<100 {
+                try await sessions.set(key, [1])
+            }
+            for key in 0..<1_000 {
+                try await pages.set(key, [UInt8](repeating: 1, count: 10_000))
+            }
+            func evictions(_ cache: UntypedCache) -> Int {
+                peers[0].engine.store.evictions(of: cache.index)
+            }
             #expect(evictions(pages.untyped) > 500)
             #expect(UInt64(evictions(pages.untyped) + evictions(sessions.untyped)) == peers[0].snapshot().evictions)
         }
@@ -160,16 +191,23 @@ import PeerCacheTestTraits
             let reads = strict.untyped.metrics.operations.reading(.getMany)
             #expect(reads.count == 1 && reads.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
-            for key in 0..<8 { try await fast.set(key, key) }
-            for _ in 0..<500 { _ = try await fast.getMany(0..<8) }
+            for key in 0..<8 {
+                try await fast.set(key, key)
+            }
+            for _ in 0..<500 {
+                _ = try await fast.getMany(0..<8)
+            }
             let sampled = peer.engine.hotKeys.top(20).filter { $0.key.cache == fast.untyped.index }.reduce(0) { $0 + $1.reads }
             #expect((1000...8000).contains(sampled), "estimated \(sampled) of 4000 reads")
         }
     }
 
     @Test func quantilesAreInterpolatedWithinBuckets() {
-        let buckets = DurationBuckets.calls, histograms = StripedHistograms<CacheMetrics.Operation>(buckets)
-        for microseconds in 1...1000 { histograms.record(.set, nanoseconds: Int64(microseconds) * 1000) }
+        let buckets = DurationBuckets.calls
+        let histograms = StripedHistograms<CacheMetrics.Operation>(buckets)
+        for microseconds in 1...1000 {
+            histograms.record(.set, nanoseconds: Int64(microseconds) * 1000)
+        }
         histograms.record(.get, nanoseconds: 60_000_000_000)
         let sets = histograms.reading(.set)
         #expect(sets.count == 1000 && sets.nanoseconds == 500_500_000)
@@ -183,35 +221,47 @@ import PeerCacheTestTraits
 
 extension Metric {
     fileprivate var isPerCache: Bool {
-        if case .caches = source { return true }
+        if case .caches = source {
+            return true
+        }
         return ["load_duration", "operation_duration_seconds", "cache_bytes", "cache_evictions_total", "cache_entries"].contains(name)
     }
 }
 
 /// A parser for the subset of the Prometheus text format that the metrics page uses. It is as strict as Prometheus.
 private struct Samples {
-    struct Malformed: Error { let line: String }
+    struct Malformed: Error {
+        let line: String
+    }
+
     var names: Set<String> = []
     var values: [String: Double] = [:]
 
     init(_ page: String) throws {
-        var type = "", name = ""
+        var type = ""
+        var name = ""
         var previousBucket: (series: String, count: Double) = ("", 0)
         for line in page.split(separator: "\n", omittingEmptySubsequences: false).dropLast() {
             if let (_, help) = try /# HELP ([a-z_]+) \S.*/.wholeMatch(in: line)?.output {
-                guard names.insert(String(help)).inserted else { throw Malformed(line: "duplicate metric: \(line)") }
+                guard names.insert(String(help)).inserted else {
+                    throw Malformed(line: "duplicate metric: \(line)")
+                }
                 name = String(help)
             } else if let (_, typed, kind) = try /# TYPE ([a-z_]+) (counter|gauge|histogram)/.wholeMatch(in: line)?.output {
-                guard typed == name else { throw Malformed(line: String(line)) }
+                guard typed == name else {
+                    throw Malformed(line: String(line))
+                }
                 type = String(kind)
             } else if let (_, sample, labels, value) = try /([a-z_]+)(\{(?:[a-z_]+="(?:[^"\\]|\\["\\n])*",?)+\})? (\S+)/.wholeMatch(
-                in: line)?.output
-            {
+                in: line
+            )?.output {
                 guard let number = Double(value), number >= 0, values["\(sample)\(labels ?? "")"] == nil else {
                     throw Malformed(line: String(line))
                 }
                 let belongsToMetric = type == "histogram" ? ["_bucket", "_sum", "_count"].contains { sample == name + $0 } : sample == name
-                guard belongsToMetric else { throw Malformed(line: String(line)) }
+                guard belongsToMetric else {
+                    throw Malformed(line: String(line))
+                }
                 values["\(sample)\(labels ?? "")"] = number
                 guard sample.hasSuffix("_bucket"), let labels else { continue }
                 let series = labels.replacing(/le="[^"]+"/, with: "")

@@ -21,26 +21,40 @@ import PeerCacheTestTraits
     }
 
     private func cache(_ peer: CachePeer, _ options: CacheOptions = .init(nearFor: .zero), _ rows: Rows? = nil) -> Cache<Int, String> {
-        guard let rows else { return peer.cache("c", key: Int.self, value: String.self, options: options) }
+        guard let rows else {
+            return peer.cache("c", key: Int.self, value: String.self, options: options)
+        }
         return peer.cache("c", key: Int.self, value: String.self, options: options) { rows.row($0) }
     }
 
     @Test func peersStoreValuesOfUnregisteredCaches() async throws {
         try await withCluster(of: 3) { peers in
             let first = cache(peers[0], .init(copies: 3, ackedBy: 2, nearFor: .zero))
-            for key in 0..<90 { try await first.set(key, "v\(key)", tags: ["t"]) }
-            for key in 0..<90 { try await first.expect(key, "v\(key)") }
+            for key in 0..<90 {
+                try await first.set(key, "v\(key)", tags: ["t"])
+            }
+            for key in 0..<90 {
+                try await first.expect(key, "v\(key)")
+            }
             let entryCounts = peers.map { $0.snapshot().caches["c"]?.entries ?? 0 }
             #expect(entryCounts.allSatisfy { $0 > 0 }, "\(entryCounts)")
-            for key in 0..<30 { try await first.remove(key) }
-            for key in 30..<40 { try await first.update(key) { $0? += "!" } }
+            for key in 0..<30 {
+                try await first.remove(key)
+            }
+            for key in 30..<40 {
+                try await first.update(key) { $0? += "!" }
+            }
             let found = try await first.getMany(0..<90)
             #expect(found.count == 60 && found[35] == "v35!" && found[80] == "v80")
             // A peer that registers the cache later sees the same values.
             let second = cache(peers[1])
-            for key in 0..<90 { try await second.expect(key, found[key]) }
+            for key in 0..<90 {
+                try await second.expect(key, found[key])
+            }
             try await second.removeAll(tagged: "t")
-            for key in 40..<90 { try await first.expect(key, nil) }
+            for key in 40..<90 {
+                try await first.expect(key, nil)
+            }
         }
     }
 
@@ -49,19 +63,29 @@ import PeerCacheTestTraits
         let rows = Rows()
         try await withCluster(of: 3) { peers in
             let first = cache(peers[0], .init(nearFor: .zero), rows)
-            for _ in 0..<3 { for key in 0..<60 { try await first.expect(key, "row \(key)") } }
+            for _ in 0..<3 {
+                for key in 0..<60 {
+                    try await first.expect(key, "row \(key)")
+                }
+            }
             #expect(rows.loads == 60)
-            for _ in 0..<2 { #expect(try await first.getMany(60..<200).count == 140) }
+            for _ in 0..<2 {
+                #expect(try await first.getMany(60..<200).count == 140)
+            }
             #expect(rows.loads == 200)
             // Concurrent callers share one load per key.
             try await withThrowingTaskGroup(of: Void.self) { group in
-                for task in 0..<200 { group.addTask { try await first.expect(1_000 + task % 10, "row \(1_000 + task % 10)") } }
+                for task in 0..<200 {
+                    group.addTask { try await first.expect(1_000 + task % 10, "row \(1_000 + task % 10)") }
+                }
                 try await group.waitForAll()
             }
             #expect(rows.loads == 210)
             try await first.expect(-1, nil)
             let second = cache(peers[1], .init(nearFor: .zero), rows)
-            for key in 0..<200 { try await second.expect(key, "row \(key)") }
+            for key in 0..<200 {
+                try await second.expect(key, "row \(key)")
+            }
             #expect(rows.loads == 211)
         }
     }
@@ -70,9 +94,15 @@ import PeerCacheTestTraits
         struct Down: Error {}
         try await withCluster(of: 2) { peers in
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero)) { _ in throw Down() }
-            for key in 0..<10 { await #expect(throws: Down.self) { try await cache.get(key) } }
-            for key in 0..<10 { try await cache.set(key, "v") }
-            for key in 0..<10 { try await cache.expect(key, "v") }
+            for key in 0..<10 {
+                await #expect(throws: Down.self) { try await cache.get(key) }
+            }
+            for key in 0..<10 {
+                try await cache.set(key, "v")
+            }
+            for key in 0..<10 {
+                try await cache.expect(key, "v")
+            }
         }
     }
 
@@ -80,17 +110,23 @@ import PeerCacheTestTraits
     @Test func valuesMoveAmongPeersThatHaveNotRegisteredTheCache() async throws {
         try await withCluster(of: 1) { peers in
             let first = cache(peers[0], .init(copies: 1, nearFor: .zero))
-            for key in 0..<200 { try await first.set(key, "v\(key)") }
+            for key in 0..<200 {
+                try await first.set(key, "v\(key)")
+            }
             for _ in 0..<2 {
                 let node = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 try await withGracefulShutdown(node) {
                     try await eventually("two members, all settled", seconds: 50) {
                         (peers + [node]).allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 }
                     }
-                    for key in 0..<200 { try await first.expect(key, "v\(key)") }
+                    for key in 0..<200 {
+                        try await first.expect(key, "v\(key)")
+                    }
                     #expect(node.snapshot().caches["c"]?.entries ?? 0 > 0)
                 }
-                for key in 0..<200 { try await first.expect(key, "v\(key)") }
+                for key in 0..<200 {
+                    try await first.expect(key, "v\(key)")
+                }
             }
         }
     }
@@ -103,8 +139,12 @@ import PeerCacheTestTraits
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask { try await observer.run() }
-                for key in 0..<30 { try await own.set(key, "v\(key)") }
-                for key in 0..<30 { try await own.expect(key, "v\(key)") }
+                for key in 0..<30 {
+                    try await own.set(key, "v\(key)")
+                }
+                for key in 0..<30 {
+                    try await own.expect(key, "v\(key)")
+                }
             }
             try await eventually("every peer stores all entries") { peers.allSatisfy { $0.snapshot().caches["c"]?.entries == 30 } }
         }
@@ -140,7 +180,8 @@ import PeerCacheTestTraits
             }
             let configuration = testConfiguration(seeds: [try #require(peers[0].address)])
             for isRestricted in [true, false, true] {
-                let app = try CachePeer(configuration: configuration), node = try CachePeer(configuration: configuration)
+                let app = try CachePeer(configuration: configuration)
+                let node = try CachePeer(configuration: configuration)
                 let wanted = isRestricted ? CacheOptions(tier: false, acrossRegions: .nothing) : CacheOptions()
                 _ = cache(app, wanted)
                 for (joining, host) in [(app, peers[0]), (node, node)] {
@@ -156,7 +197,15 @@ import PeerCacheTestTraits
     /// Announces a cache to a peer, and returns the memory cap that the peer applies afterwards.
     private func announce(_ options: HostOptions?, isRelayed: Bool, to peer: CachePeer) throws -> Int? {
         var cache = WireCache(
-            name: [67], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false, isRelayed: isRelayed)
+            name: [67],
+            type: 1,
+            copies: 2,
+            ackedBy: 1,
+            nearMilliseconds: 0,
+            staleMilliseconds: 0,
+            isVersioned: false,
+            isRelayed: isRelayed
+        )
         cache.hostOptions = options
         _ = try #require(peer.engine.plugins.all.first as? CacheHosting).host(cache)
         return try #require(peer.engine.caches["C"]?.options as? CacheOptions).memoryMax?.bytes
@@ -164,10 +213,13 @@ import PeerCacheTestTraits
 
     @Test func olderPeersNeitherHideNorEraseAnnouncedOptions() async throws {
         try await withRunningPeer(testConfiguration { $0.memory = .megabytes(64) }) { peer throws in
-            let small = HostOptions(memoryMax: 2 << 20, storeBytes: 8 << 20), large = HostOptions(memoryMax: 3 << 20, storeBytes: 8 << 20)
+            let small = HostOptions(memoryMax: 2 << 20, storeBytes: 8 << 20)
+            let large = HostOptions(memoryMax: 3 << 20, storeBytes: 8 << 20)
             #expect(try announce(nil, isRelayed: true, to: peer) == nil)
             #expect(try announce(small, isRelayed: true, to: peer) == 2 << 20)
-            for isRelayed in [false, true] { #expect(try announce(nil, isRelayed: isRelayed, to: peer) == 2 << 20) }
+            for isRelayed in [false, true] {
+                #expect(try announce(nil, isRelayed: isRelayed, to: peer) == 2 << 20)
+            }
             #expect(try announce(large, isRelayed: true, to: peer) == 2 << 20)
             #expect(try announce(large, isRelayed: false, to: peer) == 3 << 20)
         }
@@ -186,24 +238,61 @@ import PeerCacheTestTraits
         try await withRunningPeer(testConfiguration()) { peer in
             let wrong = [
                 WireCache(
-                    name: [], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
-                    isRelayed: false),
+                    name: [],
+                    type: 1,
+                    copies: 2,
+                    ackedBy: 1,
+                    nearMilliseconds: 0,
+                    staleMilliseconds: 0,
+                    isVersioned: false,
+                    isRelayed: false
+                ),
                 WireCache(
-                    name: [0xFF], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
-                    isRelayed: false),
+                    name: [0xFF],
+                    type: 1,
+                    copies: 2,
+                    ackedBy: 1,
+                    nearMilliseconds: 0,
+                    staleMilliseconds: 0,
+                    isVersioned: false,
+                    isRelayed: false
+                ),
                 WireCache(
-                    name: [65], type: 1, copies: 9, ackedBy: 1, nearMilliseconds: 0, staleMilliseconds: 0, isVersioned: false,
-                    isRelayed: false),
+                    name: [65],
+                    type: 1,
+                    copies: 9,
+                    ackedBy: 1,
+                    nearMilliseconds: 0,
+                    staleMilliseconds: 0,
+                    isVersioned: false,
+                    isRelayed: false
+                ),
                 WireCache(
-                    name: [66], type: 1, copies: 2, ackedBy: 3, nearMilliseconds: 0, staleMilliseconds: .max, isVersioned: false,
-                    isRelayed: false),
+                    name: [66],
+                    type: 1,
+                    copies: 2,
+                    ackedBy: 3,
+                    nearMilliseconds: 0,
+                    staleMilliseconds: .max,
+                    isVersioned: false,
+                    isRelayed: false
+                ),
             ]
             let hosting = try #require(peer.engine.plugins.all.first as? CacheHosting)
-            for cache in wrong { #expect(hosting.host(cache) == nil) }
+            for cache in wrong {
+                #expect(hosting.host(cache) == nil)
+            }
             #expect(peer.engine.caches.all.isEmpty)
             let right = WireCache(
-                name: [67], type: 1, copies: 2, ackedBy: 1, nearMilliseconds: .max, staleMilliseconds: 0, isVersioned: true,
-                isRelayed: false)
+                name: [67],
+                type: 1,
+                copies: 2,
+                ackedBy: 1,
+                nearMilliseconds: .max,
+                staleMilliseconds: 0,
+                isVersioned: true,
+                isRelayed: false
+            )
             #expect(hosting.host(right) != nil)
             #expect(hosting.host(right) == nil, "the cache is already hosted")
             #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.firstError == nil)

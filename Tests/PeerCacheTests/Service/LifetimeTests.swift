@@ -12,7 +12,8 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let seed = try #require(peers[0].address)
             let third = try CachePeer(configuration: testConfiguration(seeds: [seed]) { $0.leaveGrace = .milliseconds(200) })
-            let caches = (peers + [third]).map { $0.cache("c", key: Int.self, value: String.self) { "row \($0)" } }, cache = caches[2]
+            let caches = (peers + [third]).map { $0.cache("c", key: Int.self, value: String.self) { "row \($0)" } }
+            let cache = caches[2]
             let group = ServiceGroup(services: [third], logger: testConfiguration().logger)
             try await withThrowingTaskGroup(of: Void.self) { tasks in
                 tasks.addTask { try await group.run() }
@@ -42,10 +43,14 @@ import PeerCacheTestTraits
             try await withRunningPeer(testConfiguration(seeds: [try #require(peers[0].address)]) { $0.leaveGrace = .zero }) { third in
                 let cache = third.cache("c", key: Int.self, value: String.self, options: options, loader: load)
                 try await eventually("three members") { (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 } }
-                for id in 0..<600 { try await cache.expect(id, "row \(id)") }
+                for id in 0..<600 {
+                    try await cache.expect(id, "row \(id)")
+                }
                 #expect(loads.withLock { $0 } == 600)
             }
-            for id in 0..<600 { try await caches[id % 2].expect(id, "row \(id)") }
+            for id in 0..<600 {
+                try await caches[id % 2].expect(id, "row \(id)")
+            }
             // Every key still has a replica, but a few reads may miss while the placement changes.
             #expect(loads.withLock { $0 } <= 612, "at most 2 % of the 600 keys are reloaded")
         }
@@ -64,7 +69,9 @@ import PeerCacheTestTraits
                 gate.close()
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     let cancelled = Task { try await caches[0].get(id) }
-                    for cache in caches { group.addTask { try await cache.expect(id, "row \(id)") } }
+                    for cache in caches {
+                        group.addTask { try await cache.expect(id, "row \(id)") }
+                    }
                     try await eventually("the load runs") { peers.contains { $0.snapshot().caches["slow"]?.loadsRunning == 1 } }
                     cancelled.cancel()
                     await #expect(throws: CancellationError.self) { try await cancelled.value }
@@ -87,19 +94,27 @@ import PeerCacheTestTraits
                             stuck?.append(continuation)
                             return stuck != nil
                         }
-                        if !isStuck { continuation.resume() }
+                        if !isStuck {
+                            continuation.resume()
+                        }
                     }
                     return "row \(id)"
                 }
             }
-            for id in 0..<4 { try await expectError(.loadTimedOut) { _ = try await caches[0].get(id) } }
+            for id in 0..<4 {
+                try await expectError(.loadTimedOut) { _ = try await caches[0].get(id) }
+            }
             let waiting = stuck.withLock { stuck in
                 defer { stuck = nil }
                 return stuck ?? []
             }
             #expect(waiting.count == 4)
-            for continuation in waiting { continuation.resume() }
-            for id in 0..<4 { try await caches[1].expect(id, "row \(id)") }
+            for continuation in waiting {
+                continuation.resume()
+            }
+            for id in 0..<4 {
+                try await caches[1].expect(id, "row \(id)")
+            }
         }
     }
 }
@@ -113,8 +128,12 @@ extension LifetimeTests {
                 await withCheckedContinuation { continuation in gate.withLock { $0.append(continuation) } }
                 return "row \(id)"
             }
-            for id in 0..<3 { try await expectError(.loadTimedOut) { _ = try await cache.get(id) } }
-            for id in 3..<9 { try await expectError(.overloaded) { _ = try await cache.get(id) } }
+            for id in 0..<3 {
+                try await expectError(.loadTimedOut) { _ = try await cache.get(id) }
+            }
+            for id in 3..<9 {
+                try await expectError(.overloaded) { _ = try await cache.get(id) }
+            }
             let waiting = gate.withLock { $0 }
             #expect(waiting.count == 3)
             // The snapshot shows why the loads were rejected.
@@ -122,7 +141,9 @@ extension LifetimeTests {
             #expect(snapshot.loadersRunning == 3)
             #expect(snapshot.caches["deaf"]?.loadsRunning == 0)
             #expect(snapshot.caches["deaf"]?.loadsRefused == 6)
-            for continuation in waiting { continuation.resume() }
+            for continuation in waiting {
+                continuation.resume()
+            }
         }
     }
 }
@@ -131,7 +152,17 @@ extension LifetimeTests {
 final class Gate: Sendable {
     private let isOpen = Lock(true)
 
-    func close() { isOpen.withLock { $0 = false } }
-    func open() { isOpen.withLock { $0 = true } }
-    func wait() async { while !isOpen.withLock({ $0 }), !Task.isCancelled { try? await ClusterClock.sleep(for: .milliseconds(2)) } }
+    func close() {
+        isOpen.withLock { $0 = false }
+    }
+
+    func open() {
+        isOpen.withLock { $0 = true }
+    }
+
+    func wait() async {
+        while !isOpen.withLock({ $0 }), !Task.isCancelled {
+            try? await ClusterClock.sleep(for: .milliseconds(2))
+        }
+    }
 }

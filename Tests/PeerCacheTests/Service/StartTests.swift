@@ -9,15 +9,23 @@ import Testing
 /// Tests `CachePeer.start()`, which runs a peer without a `ServiceGroup`.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct StartTests {
     @Test func startReturnsOnceListeningAndStopHandsOff() async throws {
-        func numbers(_ peer: CachePeer) -> Cache<Int, Int> { peer.cache("c", key: Int.self, value: Int.self, options: .init(copies: 1)) }
-        let first = try CachePeer(configuration: testConfiguration()), written = numbers(first)
+        func numbers(_ peer: CachePeer) -> Cache<Int, Int> {
+            peer.cache("c", key: Int.self, value: Int.self, options: .init(copies: 1))
+        }
+        let first = try CachePeer(configuration: testConfiguration())
+        let written = numbers(first)
         try await first.start { Issue.record($0) }
-        let second = try CachePeer(configuration: testConfiguration(seeds: [try #require(first.address)])), read = numbers(second)
+        let second = try CachePeer(configuration: testConfiguration(seeds: [try #require(first.address)]))
+        let read = numbers(second)
         try await second.start()
         try await eventually("both have joined") { [first, second].allSatisfy { $0.readiness.isReady && $0.snapshot().memberCount == 2 } }
-        for key in 0..<50 { try await written.set(key, key) }
+        for key in 0..<50 {
+            try await written.set(key, key)
+        }
         await first.stop()
-        for key in 0..<50 { try await read.expect(key, key) }
+        for key in 0..<50 {
+            try await read.expect(key, key)
+        }
         await second.stop()
         try await expectError(.shuttingDown) { _ = try await read.get(0) }
     }
@@ -48,7 +56,8 @@ import Testing
     }
 
     @Test func cancellingTheCallerDoesNotStopThePeer() async throws {
-        let peer = try CachePeer(configuration: testConfiguration()), cache = peer.cache("c", key: Int.self, value: Int.self)
+        let peer = try CachePeer(configuration: testConfiguration())
+        let cache = peer.cache("c", key: Int.self, value: Int.self)
         let starting = Task { try await peer.start() }
         starting.cancel()
         try await starting.value
@@ -60,7 +69,9 @@ import Testing
     /// Every ID that the peer generates is already in use, which it can notice only after it has started to listen.
     @Test func laterFailureIsReported() async throws {
         try await withCluster(of: 1) { peers in
-            let me = peers[0].cluster.me, log = RecordedLog(), failure = Lock<PeerCacheError.Code?>(nil)
+            let me = peers[0].cluster.me
+            let log = RecordedLog()
+            let failure = Lock<PeerCacheError.Code?>(nil)
             let configuration = testConfiguration(seeds: [try #require(peers[0].address)]) { $0.logger = log.logger }
             let clone = try CachePeer(configuration: configuration, me: me, makePeerID: { me })
             try await clone.start { error in failure.withLock { $0 = (error as? PeerCacheError)?.code } }

@@ -55,8 +55,11 @@ import PeerCacheTestTraits
         let peer = try CachePeer(
             configuration: testConfiguration {
                 $0.requestTimeout = .seconds(60)
-                ($0.identity.weight, $0.leaveGrace, $0.handOverTimeout) = (0, .zero, .zero)
-            })
+                $0.identity.weight = 0
+                $0.leaveGrace = .zero
+                $0.handOverTimeout = .zero
+            }
+        )
         let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
@@ -74,7 +77,12 @@ import PeerCacheTestTraits
     /// The owner never responded, so the read must throw instead of reporting a miss, even in a cache without a loader.
     @Test func stopFailsInFlightReads() async throws {
         let peer = try CachePeer(
-            configuration: testConfiguration { ($0.identity.weight, $0.leaveGrace, $0.handOverTimeout) = (0, .zero, .zero) })
+            configuration: testConfiguration {
+                $0.identity.weight = 0
+                $0.leaveGrace = .zero
+                $0.handOverTimeout = .zero
+            }
+        )
         let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(copies: 1))
         let run = Task { try await peer.run() }
         defer { run.cancel() }
@@ -94,7 +102,8 @@ import PeerCacheTestTraits
             testConfiguration(seeds: seeds) { $0.handOverTimeout = .seconds(600) }
         }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
-            var peers: [CachePeer] = [], groups: [ServiceGroup] = []
+            var peers: [CachePeer] = []
+            var groups: [ServiceGroup] = []
             for _ in 0..<count {
                 let peer = try CachePeer(configuration: configuration(peers.compactMap(\.address)))
                 let group = ServiceGroup(services: [peer], logger: testConfiguration().logger)
@@ -107,8 +116,12 @@ import PeerCacheTestTraits
                 peers.allSatisfy { $0.snapshot().memberCount == count && $0.readiness.isReady }
             }
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self) }
-            for key in 0..<100 { try await caches[0].set(key, "value") }
-            for group in groups { await group.triggerGracefulShutdown() }
+            for key in 0..<100 {
+                try await caches[0].set(key, "value")
+            }
+            for group in groups {
+                await group.triggerGracefulShutdown()
+            }
             // The suite's one-minute time limit fails the test if a peer waits for the handoff.
             try await tasks.waitForAll()
         }
@@ -119,11 +132,19 @@ import PeerCacheTestTraits
     @Test(arguments: [false, true]) func stopHandsOffValues(isCancelled: Bool) async throws {
         try await withThirdPeer { peers, third, caches, run in
             let stops = (0..<2).map { _ in Task { await third.stop() } }
-            if isCancelled { for stop in stops { stop.cancel() } }
-            for stop in stops { await stop.value }
+            if isCancelled {
+                for stop in stops {
+                    stop.cancel()
+                }
+            }
+            for stop in stops {
+                await stop.value
+            }
             try await expectError(.shuttingDown) { _ = try await caches[2].get(1) }
             try await eventually("two members") { peers.allSatisfy { $0.snapshot().memberCount == 2 } }
-            for key in 0..<300 { try await caches[key % 2].expect(key, "value") }
+            for key in 0..<300 {
+                try await caches[key % 2].expect(key, "value")
+            }
             try await run.value
             await third.stop()
         }
@@ -144,11 +165,17 @@ import PeerCacheTestTraits
 
     /// Runs `body` with three peers and 300 values, each of which is stored on exactly one peer.
     private func withThirdPeer(
-        logger: Logger? = nil, _ body: ([CachePeer], CachePeer, [Cache<Int, String>], Task<Void, any Error>) async throws -> Void
+        logger: Logger? = nil,
+        _ body: ([CachePeer], CachePeer, [Cache<Int, String>], Task<Void, any Error>) async throws -> Void
     ) async throws {
         try await withCluster(of: 2) { peers in
             let third = try CachePeer(
-                configuration: testConfiguration(seeds: [try #require(peers[0].address)]) { if let logger { $0.logger = logger } })
+                configuration: testConfiguration(seeds: [try #require(peers[0].address)]) {
+                    if let logger {
+                        $0.logger = logger
+                    }
+                }
+            )
             let caches = (peers + [third]).map {
                 $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 1, nearFor: .zero))
             }
@@ -157,7 +184,9 @@ import PeerCacheTestTraits
             try await eventually("all peers have joined") {
                 (peers + [third]).allSatisfy { $0.snapshot().memberCount == 3 && $0.readiness.isReady }
             }
-            for key in 0..<300 { try await caches[2].set(key, "value") }
+            for key in 0..<300 {
+                try await caches[2].set(key, "value")
+            }
             try await body(peers, third, caches, run)
         }
     }
@@ -174,7 +203,9 @@ import PeerCacheTestTraits
     /// A successor is a member that could take over the leaving peer's slots. A newly joined member is a possible successor. So is a member
     /// that was declared dead, because it may come back.
     @Test func leavingPeerDetectsPossibleSuccessors() {
-        let me = PeerID(high: 0, low: 1), other = PeerID(high: 0, low: 2), new = PeerID(high: 0, low: 3)
+        let me = PeerID(high: 0, low: 1)
+        let other = PeerID(high: 0, low: 2)
+        let new = PeerID(high: 0, low: 3)
         func mayHaveSuccessor(_ statuses: [PeerID: MemberStatus]) -> Bool {
             let members = [me, other, new].compactMap { id in
                 statuses[id].map { Member(MemberRecord(id: id, address: PeerAddress(host: "127.0.0.1", port: 1)), status: $0) }
@@ -185,7 +216,9 @@ import PeerCacheTestTraits
             #expect(!mayHaveSuccessor([me: .leaving, other: departed]))
             #expect(mayHaveSuccessor([me: .leaving, other: departed, new: .alive]))
         }
-        for status in [MemberStatus.alive, .suspect, .dead] { #expect(mayHaveSuccessor([me: .leaving, other: status])) }
+        for status in [MemberStatus.alive, .suspect, .dead] {
+            #expect(mayHaveSuccessor([me: .leaving, other: status]))
+        }
         #expect(mayHaveSuccessor([me: .leaving]), "the outcome for a purged member is unknown")
         #expect(CachePeer.mayHaveSuccessor(nil, []))
     }

@@ -7,10 +7,14 @@ import Testing
 @testable import PeerCacheTestSupport
 
 @Suite(.simulated, .timeLimit(.minutes(1))) struct CodableStoreTests {
-    private struct User: Codable, Equatable { var name: String }
+    private struct User: Codable, Equatable {
+        var name: String
+    }
 
     private func withStores(_ body: (CodableStore, CodableStore, TestCluster) async throws -> Void) async throws {
-        @Sendable func store(_ peer: CachePeer) -> CodableStore { CodableStore(peer, options: .init(ttl: .seconds(600))) }
+        @Sendable func store(_ peer: CachePeer) -> CodableStore {
+            CodableStore(peer, options: .init(ttl: .seconds(600)))
+        }
         try await withTestCluster(2, prepare: { _ = store($0) }) { try await body(store($0.peers[0]), store($0.peers[1]), $0) }
     }
 
@@ -32,11 +36,15 @@ import Testing
 
     @Test func valuesExpire() async throws {
         try await withStores { first, second, cluster in
-            for key in ["default", "nil", "zero"] { try await first.set(key, 1) }
+            for key in ["default", "nil", "zero"] {
+                try await first.set(key, 1)
+            }
             try await first.set("short", 1, ttl: .seconds(10))
             try await first.set("nil", Int?.none)
             try await first.set("zero", 2, ttl: .zero)
-            for key in ["nil", "zero"] { #expect(try await second.entry(key) == nil) }
+            for key in ["nil", "zero"] {
+                #expect(try await second.entry(key) == nil)
+            }
             #expect(try #require(try await second.entry("short")?.ttl) <= .seconds(10))
             cluster.clock.advance(by: .seconds(11))
             #expect(try await second.entry("short") == nil)
@@ -52,7 +60,11 @@ import Testing
                 for number in 0..<8 {
                     group.addTask { try await (number % 2 == 0 ? first : second).setIfAbsent("key", number) ? number : nil }
                 }
-                return try await group.reduce(into: [Int]()) { if let number = $1 { $0.append(number) } }
+                return try await group.reduce(into: [Int]()) {
+                    if let number = $1 {
+                        $0.append(number)
+                    }
+                }
             }
             #expect(try await [first.get("key", as: Int.self)] == winners)
         }
@@ -75,9 +87,12 @@ import Testing
     }
 
     @Test func futuresAcceptValuesThatAreNotSendable() async throws {
-        final class Counter: Codable { var count = 1 }
+        final class Counter: Codable {
+            var count = 1
+        }
         try await withStores { first, second, _ in
-            let loop = testEventLoopGroup().any(), counter = Counter()
+            let loop = testEventLoopGroup().any()
+            let counter = Counter()
             let written = first.set("counter", counter, ttl: .seconds(10), on: loop)
             counter.count = 2
             try await written.get()

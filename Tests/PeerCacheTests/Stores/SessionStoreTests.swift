@@ -8,27 +8,36 @@ import Testing
 /// The tests of `PeerCachePersistDriver` cover `setIfAbsent`, `writeBack` and sessions under plain keys.
 @Suite(.simulated, .timeLimit(.minutes(1))) struct SessionStoreTests {
     private func withStores(_ body: ([SessionStore], TestCluster) async throws -> Void) async throws {
-        @Sendable func store(_ peer: CachePeer) -> SessionStore { SessionStore(peer, options: .sessions(ttl: .seconds(600))) }
+        @Sendable func store(_ peer: CachePeer) -> SessionStore {
+            SessionStore(peer, options: .sessions(ttl: .seconds(600)))
+        }
         try await withTestCluster(3, prepare: { _ = store($0) }) { try await body($0.peers.map(store), $0) }
     }
 
     @Test func sessionsHaveDistinctIDsAndSurviveACrash() async throws {
         try await withStores { stores, cluster in
             var ids: [String] = []
-            for user in 0..<30 { ids.append(try await stores[0].create(user)) }
+            for user in 0..<30 {
+                ids.append(try await stores[0].create(user))
+            }
             #expect(Set(ids).count == 30 && ids.allSatisfy { $0.count == 64 && $0.allSatisfy(\.isHexDigit) })
             try await cluster.kill(cluster.peers[0])
-            for (user, id) in ids.enumerated() { #expect(try await stores[1 + user % 2].get(id) == user) }
+            for (user, id) in ids.enumerated() {
+                #expect(try await stores[1 + user % 2].get(id) == user)
+            }
         }
     }
 
     @Test func cacheDoesNotContainTheID() async throws {
         try await withStores { stores, cluster in
-            let id = try await stores[0].create("Ada"), cache = ByteCache(cluster.peers[0], "sessions")
-            var keys: [[UInt8]] = [], cursor: Int? = 0
+            let id = try await stores[0].create("Ada")
+            let cache = ByteCache(cluster.peers[0], "sessions")
+            var keys: [[UInt8]] = []
+            var cursor: Int? = 0
             while let from = cursor {
                 let page = try await cache.keys(from: from)
-                (keys, cursor) = (keys + page.keys, page.next)
+                keys = keys + page.keys
+                cursor = page.next
             }
             #expect(keys.count == 1 && !keys.contains { String(decoding: $0, as: UTF8.self).contains(id) })
         }
@@ -36,7 +45,9 @@ import Testing
 
     @Test func updateKeepsOrRenewsTheExpiry() async throws {
         try await withStores { stores, cluster in
-            let kept = try await stores[0].create(1), renewed = try await stores[0].create(1), ended = try await stores[0].create(1)
+            let kept = try await stores[0].create(1)
+            let renewed = try await stores[0].create(1)
+            let ended = try await stores[0].create(1)
             cluster.clock.advance(by: .seconds(400))
             #expect(try await stores[1].update(kept, 2))
             #expect(try await stores[1].update(renewed, 2, ttl: stores[1].ttl))
@@ -56,7 +67,9 @@ import Testing
                 let id = try await stores[0].create(0)
                 // A request keeps saving the session while the user logs out on another instance.
                 async let request: Void = {
-                    for count in 1...20 { try await stores[1].update(id, count, ttl: .seconds(600)) }
+                    for count in 1...20 {
+                        try await stores[1].update(id, count, ttl: .seconds(600))
+                    }
                 }()
                 try await stores[2].remove(id)
                 try await request

@@ -21,7 +21,8 @@ import Testing
     /// Runs `body` with a connection to a peer that never responds.
     private func withUnresponsivePeer(_ body: (PeerConnection, RawPeer) async throws -> Void) async throws {
         try await TransportFixture.run { bench in
-            let introduction = try bench.introduction(of: id), port = bench.port
+            let introduction = try bench.introduction(of: id)
+            let port = bench.port
             let peer = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
                 _ = peer.write(introduction)
@@ -35,10 +36,14 @@ import Testing
     @Test func cancellingWaitingCallsFailsThem() async throws {
         try await withUnresponsivePeer { connection, _ in
             try await withThrowingTaskGroup(of: Bool.self) { group in
-                for _ in 0..<50 { group.addTask { await call(connection).error == .cancelled } }
+                for _ in 0..<50 {
+                    group.addTask { await call(connection).error == .cancelled }
+                }
                 #expect(try await eventually { connection.requestsInFlight == 50 })
                 group.cancelAll()
-                for try await isCancelled in group { #expect(isCancelled) }
+                for try await isCancelled in group {
+                    #expect(isCancelled)
+                }
             }
             #expect(connection.requestsInFlight == 0)
         }
@@ -49,7 +54,9 @@ import Testing
         try await withUnresponsivePeer { connection, _ in
             for round in 0..<500 {
                 let task = Task { await call(connection).error }
-                if round % 2 == 0 { await Task.yield() }
+                if round % 2 == 0 {
+                    await Task.yield()
+                }
                 task.cancel()
                 #expect(await task.value == .cancelled)
             }
@@ -62,7 +69,9 @@ import Testing
     @Test(arguments: [true, false]) func cancelledTaskSendsOnlyWithMustSend(mustSend: Bool) async throws {
         try await withUnresponsivePeer { connection, peer in
             let task = Task {
-                while !Task.isCancelled { await Task.yield() }
+                while !Task.isCancelled {
+                    await Task.yield()
+                }
                 return await call(connection, mustSend: mustSend).error
             }
             task.cancel()
@@ -75,8 +84,12 @@ import Testing
                 var requests = 0
                 while let messages = box.value.read() {
                     for message in messages {
-                        if case .request = message { requests += 1 }
-                        if case .cancel(4711) = message { return requests }
+                        if case .request = message {
+                            requests += 1
+                        }
+                        if case .cancel(4711) = message {
+                            return requests
+                        }
                     }
                 }
                 return -1
@@ -87,5 +100,11 @@ import Testing
 }
 
 extension Result where Failure == PeerCallError {
-    fileprivate var error: PeerCallError? { if case .failure(let error) = self { error } else { nil } }
+    fileprivate var error: PeerCallError? {
+        if case .failure(let error) = self {
+            error
+        } else {
+            nil
+        }
+    }
 }

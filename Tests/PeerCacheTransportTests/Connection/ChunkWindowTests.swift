@@ -16,7 +16,10 @@ import Testing
     private func run(each: Int64, delay: Int64, tails: Bool = false, chunks: Int = 2_000) -> (share: Double, size: Int) {
         var window = ChunkWindow()
         var used: Int64 = 0
-        var now: Int64 = 0, lineFree: Int64 = 0, taken: [Int64] = [], next = 0
+        var now: Int64 = 0
+        var lineFree: Int64 = 0
+        var taken: [Int64] = []
+        var next = 0
         for index in 0..<chunks {
             let isWhole = !tails || index % 5 != 4
             while !window.isOpen {
@@ -56,12 +59,18 @@ import Testing
     /// Some acknowledgements are late because one of the peers is busy. The window must not shrink to one chunk, because the link would
     /// then sit idle.
     @Test func occasionalDelaysKeepWindowAboveOne() {
-        var window = ChunkWindow(), now: Int64 = 0, single = 0
+        var window = ChunkWindow()
+        var now: Int64 = 0
+        var single = 0
         for index in 0..<2_000 {
-            while window.isOpen { window.sent(at: now) }
+            while window.isOpen {
+                window.sent(at: now)
+            }
             now += index % 3 == 0 ? 1_000_000 : 100_000
             window.acknowledged(1, at: now)
-            if window.size == 1 { single += 1 }
+            if window.size == 1 {
+                single += 1
+            }
         }
         #expect(single < 10)
     }
@@ -80,7 +89,9 @@ import Testing
         window.sent(at: 10)
         #expect(window.waitingSince == 10)
         window.acknowledged(1, at: 20)
-        while window.isOpen { window.sent(at: 30) }
+        while window.isOpen {
+            window.sent(at: 30)
+        }
         window.acknowledged(1, at: 5_000)
         window.sent(at: 5_001)
         #expect(window.waitingSince ?? 5_000 >= 5_000)
@@ -88,10 +99,14 @@ import Testing
 
     /// If the latency increases permanently, the window eventually uses the higher latency as its baseline.
     @Test func baselineAdaptsToHigherLatency() {
-        var window = ChunkWindow(), now: Int64 = 0, sizes: [Int] = []
+        var window = ChunkWindow()
+        var now: Int64 = 0
+        var sizes: [Int] = []
         for (count, time) in [(10, 100_000), (2_000, 1_000_000)] as [(Int, Int64)] {
             for _ in 0..<count {
-                while window.isOpen { window.sent(at: now) }
+                while window.isOpen {
+                    window.sent(at: now)
+                }
                 now += time
                 window.acknowledged(.max, at: now)
             }
@@ -115,7 +130,8 @@ import Testing
         let value = ByteBuffer(repeating: 1, count: bytes)
         let isSent = connection.post(large: value) { id, frames in
             var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-            (request.id, request.chunkedBytes) = (id, UInt64(bytes))
+            request.id = id
+            request.chunkedBytes = UInt64(bytes)
             frames.append(request)
         }
         #expect(isSent)
@@ -128,16 +144,30 @@ import Testing
             @Sendable func read(until isWanted: @escaping @Sendable (OwnedMessage) -> Bool) async throws -> [OwnedMessage] {
                 try await RawPeer.blocking {
                     var read: [OwnedMessage] = []
-                    while !read.contains(where: isWanted), let more = box.value.read() { read += more }
+                    while !read.contains(where: isWanted), let more = box.value.read() {
+                        read += more
+                    }
                     return read
                 }
             }
-            @Sendable func isChunk(_ message: OwnedMessage) -> Bool { if case .chunk = message { true } else { false } }
+            @Sendable func isChunk(_ message: OwnedMessage) -> Bool {
+                if case .chunk = message {
+                    true
+                } else {
+                    false
+                }
+            }
             send(2 * WireLimits.chunkBytes, on: connection)
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
             // Small items are still sent while the window is full.
             connection.post(.ping(sequence: 77, placement: 0, updates: []))
-            let between = try await read { if case .gossip(.ping(77, _, _)) = $0 { true } else { false } }
+            let between = try await read {
+                if case .gossip(.ping(77, _, _)) = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
             #expect(!between.isEmpty && !between.contains(where: isChunk))
             #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) })
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
@@ -149,7 +179,9 @@ import Testing
     @Test func largeValuesAreSentSequentially() async throws {
         try await TransportFixture.run { bench in
             let (peer, connection) = try await bench.peer(PeerID(high: 0xF0, low: 1))
-            for _ in 0..<3 { send(2 * WireLimits.chunkBytes, on: connection) }
+            for _ in 0..<3 {
+                send(2 * WireLimits.chunkBytes, on: connection)
+            }
             let ids = try await readChunks(6, of: peer) { id, _ in id }
             #expect(ids.count == 6 && ids == ids.sorted())
             peer.closeBothWays()
@@ -185,7 +217,8 @@ import Testing
             let deadline = ClusterClock.monotonicNanoseconds + 150_000_000
             let answer = await connection.call(deadlineNanoseconds: deadline, large: value) { id, frames in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (request.id, request.chunkedBytes) = (id, UInt64(value.readableBytes))
+                request.id = id
+                request.chunkedBytes = UInt64(value.readableBytes)
                 frames.append(request)
             }
             #expect(throws: PeerCallError.timedOut) { try answer.get() }
@@ -199,7 +232,9 @@ import Testing
 
     /// Reads and acknowledges `count` chunks, and returns the result of `summarize` for each.
     private func readChunks<Summary: Sendable>(
-        _ count: Int, of peer: RawPeer, _ summarize: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Summary
+        _ count: Int,
+        of peer: RawPeer,
+        _ summarize: @escaping @Sendable (_ id: UInt64, _ isResponse: Bool) -> Summary
     ) async throws -> [Summary] {
         let box = UncheckedBox(peer)
         return try await RawPeer.blocking {
@@ -220,7 +255,15 @@ import Testing
             send(2 * WireLimits.chunkBytes, on: connection)
             let box = UncheckedBox(peer)
             let messages = try await RawPeer.blocking { box.value.readAll() }
-            #expect(messages.count { if case .chunk = $0 { true } else { false } } == 1)
+            #expect(
+                messages.count {
+                    if case .chunk = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                } == 1
+            )
         }
     }
 }

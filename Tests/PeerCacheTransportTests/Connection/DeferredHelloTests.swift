@@ -27,6 +27,7 @@ import Testing
             configure: { configuration in
                 configuration.handshake = handshake
                 configuration.discovery = { seeds }
-            })
+            }
+        )
     }
 }

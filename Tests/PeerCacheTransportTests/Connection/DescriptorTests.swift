@@ -35,7 +35,8 @@ import PeerCacheTestTraits
     /// and treats a failure as fatal. Run the test alone, with `PEERCACHE_NO_FILES=1 Tests/run --filter acceptingPauses`.
     @Test(.enabled(if: ProcessInfo.processInfo.environment["PEERCACHE_NO_FILES"] != nil, "this test can terminate the test process"))
     func acceptingPausesWhenDescriptorsRunOut() async throws {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1), lines = Recorder<String>()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        let lines = Recorder<String>()
         let bench = try await TransportFixture {
             $0.group = group
             $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
@@ -45,7 +46,9 @@ import PeerCacheTestTraits
         close(free)
         let before = try setLimit(rlim_t(free + 1))
         let peer = Result { try RawPeer(port: bench.port) }  // Uses the last descriptor.
-        func warnings() -> [String] { lines.all.filter { $0.contains("Cannot open more connections") } }
+        func warnings() -> [String] {
+            lines.all.filter { $0.contains("Cannot open more connections") }
+        }
         let isWarned = try await eventually { !warnings().isEmpty }
         let begin = try await cpuSeconds(of: group.next())
         try await Task.sleep(for: .seconds(1))
@@ -63,7 +66,8 @@ import PeerCacheTestTraits
     #if os(Linux)
     /// An inherited socket would keep the port open after this process is killed.
     @Test func childProcessesInheritNoSocket() async throws {
-        let first = try await TransportFixture(PeerID(high: 1, low: 1)), seed = first.address
+        let first = try await TransportFixture(PeerID(high: 1, low: 1))
+        let seed = first.address
         let second = try await TransportFixture(PeerID(high: 2, low: 2)) { $0.discovery = { [seed] } }
         #expect(try await eventually { first.transport.directory.all().count + second.transport.directory.all().count == 2 })
         let ports = [first.port, second.port].map { ":" + String(Int($0) + 0x10000, radix: 16, uppercase: true).dropFirst() }
@@ -80,7 +84,9 @@ import PeerCacheTestTraits
         pclose(child)
         let listing = String(decoding: bytes.prefix(count), as: UTF8.self)
         #expect(listing.contains("pipe:"))
-        for socket in sockets { #expect(!listing.contains(socket)) }
+        for socket in sockets {
+            #expect(!listing.contains(socket))
+        }
         await second.stop()
         await first.stop()
     }

@@ -12,14 +12,17 @@ import Testing
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DirectWriteTests {
     /// Sends a `set` request with a value of the given size. The peer responds without reading the request.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
-        let answer = Recorder<PeerConnection.CallResult>(), value = [UInt8](repeating: number, count: bytes)
+        let answer = Recorder<PeerConnection.CallResult>()
+        let value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
         connection.call(nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max, completion: { answer.append($0) }) {
-            id, frames in
+            id,
+            frames in
             sent = id
             value.withUnsafeBytes { value in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (request.id, request.value) = (id, value)
+                request.id = id
+                request.value = value
                 frames.append(request)
             }
         }
@@ -32,8 +35,10 @@ import Testing
     /// If gossip was sent after the last response, the next call goes through the event loop. The test therefore makes several attempts.
     @Test func singleCallBypassesEventLoop() async throws {
         try await TransportFixture.run { bench in
-            let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1)), box = UncheckedBox(peer)
-            var (hasWaited, attempts) = (true, 0)
+            let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 1))
+            let box = UncheckedBox(peer)
+            var hasWaited = true
+            var attempts = 0
             while hasWaited, attempts < 20 {
                 attempts += 1
                 try await call(connection, bytes: 1, answeredBy: box)
@@ -47,8 +52,11 @@ import Testing
     /// Blocks all event loops for up to a second, and returns whether a call had to wait for them.
     private static func waits(_ connection: PeerConnection, _ peer: RawPeer) -> Bool {
         let loops = Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
-        let areBusy = DispatchSemaphore(value: 0), areFree = DispatchSemaphore(value: 0), haveWaited = DispatchSemaphore(value: 0)
-        let hasAnswer = DispatchSemaphore(value: 0), waited = Recorder<Bool>()
+        let areBusy = DispatchSemaphore(value: 0)
+        let areFree = DispatchSemaphore(value: 0)
+        let haveWaited = DispatchSemaphore(value: 0)
+        let hasAnswer = DispatchSemaphore(value: 0)
+        let waited = Recorder<Bool>()
         for loop in loops {
             loop.execute {
                 areBusy.signal()
@@ -56,10 +64,14 @@ import Testing
                 haveWaited.signal()
             }
         }
-        for _ in loops { areBusy.wait() }
+        for _ in loops {
+            areBusy.wait()
+        }
         var sent: UInt64 = 0
         connection.call(
-            nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max, completion: { _ in hasAnswer.signal() }
+            nowNanoseconds: ClusterClock.monotonicNanoseconds,
+            deadlineNanoseconds: .max,
+            completion: { _ in hasAnswer.signal() }
         ) { id, frames in
             sent = id
             var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
@@ -68,10 +80,20 @@ import Testing
         }
         var hasArrived = false
         while !hasArrived, let messages = peer.read() {
-            hasArrived = messages.contains { if case .request(let request) = $0 { request.id == sent } else { false } }
+            hasArrived = messages.contains {
+                if case .request(let request) = $0 {
+                    request.id == sent
+                } else {
+                    false
+                }
+            }
         }
-        for _ in loops { areFree.signal() }
-        for _ in loops { haveWaited.wait() }
+        for _ in loops {
+            areFree.signal()
+        }
+        for _ in loops {
+            haveWaited.wait()
+        }
         // Respond, so that no call is left in flight.
         _ = peer.write(SampleFrame.bytes(of: [.response(OwnedResponse(id: sent, status: .ok))]))
         return !hasArrived || hasAnswer.wait(timeout: .now() + 20) == .timedOut || waited.all.contains(true)
@@ -80,7 +102,8 @@ import Testing
     /// The peer responds to requests without reading them. The socket buffer eventually fills up, so one request is only partly written.
     @Test func partialDirectWriteIsCompletedLater() async throws {
         try await TransportFixture.run { bench in
-            let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 2), windowBytes: 65_536), box = UncheckedBox(peer)
+            let (peer, connection) = try await bench.peer(PeerID(high: 0xF3, low: 2), windowBytes: 65_536)
+            let box = UncheckedBox(peer)
             let count = 100
             for number in 1...count {
                 try await call(connection, bytes: 15_000, answeredBy: box, number: UInt8(truncatingIfNeeded: number))

@@ -12,12 +12,16 @@ import Testing
     /// The caller receives the first responses while the last requests are still being handled, and eventually receives all of them.
     @Test func firstResponsesAreFlushedBeforeLastRequest() async throws {
         try await TransportFixture.run { bench in
-            let count: UInt64 = 100, (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 2))
-            let hasRead = DispatchSemaphore(value: 0), wasInTime = Lock(false)
+            let count: UInt64 = 100
+            let (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 2))
+            let hasRead = DispatchSemaphore(value: 0)
+            let wasInTime = Lock(false)
             bench.handler.onRequest.withLock { handler in
                 handler = { id, connection in
                     connection.respond(WireResponse(id: id, status: .ok))
-                    if id == count { wasInTime.withLock { $0 = hasRead.wait(timeout: .now() + 10) == .success } }
+                    if id == count {
+                        wasInTime.withLock { $0 = hasRead.wait(timeout: .now() + 10) == .success }
+                    }
                 }
             }
             var frames = OutboundFrames()
@@ -26,13 +30,18 @@ import Testing
                 request.id = id
                 frames.append(request)
             }
-            let bytes = Array(frames.take(hlc: 0).readableBytesView), box = UncheckedBox(peer)
+            let bytes = Array(frames.take(hlc: 0).readableBytesView)
+            let box = UncheckedBox(peer)
             let answers = try await RawPeer.blocking {
                 var answers: [UInt64] = []
                 _ = box.value.write(bytes)
                 while answers.count < Int(count), let messages = box.value.read() {
-                    for case .response(let response) in messages { answers.append(response.id) }
-                    if !answers.isEmpty { hasRead.signal() }
+                    for case .response(let response) in messages {
+                        answers.append(response.id)
+                    }
+                    if !answers.isEmpty {
+                        hasRead.signal()
+                    }
                 }
                 return answers
             }

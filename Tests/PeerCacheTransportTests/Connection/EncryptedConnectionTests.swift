@@ -14,7 +14,8 @@ import Testing
     private let id = PeerID(high: 0xF4, low: 1)
 
     private static func handshake(
-        of id: PeerID, firstFrame: UInt64 = 0
+        of id: PeerID,
+        firstFrame: UInt64 = 0
     ) -> HandshakeConfiguration {
         var configuration = Fixture.configuration(id, cluster: "bench", versions: 1...1, ciphers: .aes256GCM)
         configuration.firstFrame = firstFrame
@@ -26,7 +27,9 @@ import Testing
             $0.handshake = Self.handshake(of: TransportFixture.id)
             $0.limits.goodbyeTimeout = .seconds(20)
         }
-        do { try await body(bench) } catch {
+        do {
+            try await body(bench)
+        } catch {
             await bench.stop()
             throw error
         }
@@ -34,17 +37,24 @@ import Testing
     }
 
     /// Returns a raw peer that has completed the handshake, or `nil` if it was rejected.
-    private func peer(_ bench: TransportFixture, windowBytes: CInt = 0) async throws -> UncheckedBox<
+    private func peer(
+        _ bench: TransportFixture,
+        windowBytes: CInt = 0
+    ) async throws -> UncheckedBox<
         RawPeer
     >? {
-        let (id, port, settings) = (id, bench.port, bench.settings)
+        let id = id
+        let port = bench.port
+        let settings = bench.settings
         return try await RawPeer.blocking {
             let peer = try RawPeer(port: port, windowBytes: windowBytes)
             return peer.dialHandshake(as: id, Self.handshake(of: id), settings) == nil ? nil : UncheckedBox(peer)
         }
     }
 
-    private static func contains(_ bytes: [UInt8], _ text: String) -> Bool { Data(bytes).range(of: Data(text.utf8)) != nil }
+    private static func contains(_ bytes: [UInt8], _ text: String) -> Bool {
+        Data(bytes).range(of: Data(text.utf8)) != nil
+    }
 
     // MARK: Confidentiality
 
@@ -52,10 +62,13 @@ import Testing
     /// test also shows that frames are sent in the order of their numbers, because the peer could not decrypt them otherwise.
     @Test func allOutboundTrafficIsEncrypted() async throws {
         try await run { bench in
-            let peer = try #require(try await peer(bench, windowBytes: 65_536)), connection = try await bench.connection(to: id)
+            let peer = try #require(try await peer(bench, windowBytes: 65_536))
+            let connection = try await bench.connection(to: id)
             #expect(!connection.isPlain && bench.transport.directory.plainCount == 0)
-            let marker = "nobody may read this", calls = 100
-            let small = Array(String(repeating: marker, count: 750).utf8), large = Array(String(repeating: marker, count: 40_000).utf8)
+            let marker = "nobody may read this"
+            let calls = 100
+            let small = Array(String(repeating: marker, count: 750).utf8)
+            let large = Array(String(repeating: marker, count: 40_000).utf8)
             let answered = Lock(0)
             // The peer responds without reading the requests. The responses keep the number of calls in flight low, so direct writes stay
             // enabled. The unread requests eventually fill the socket in the middle of a direct write.
@@ -63,13 +76,19 @@ import Testing
                 let before = answered.withLock { $0 }
                 var sent: UInt64 = 0
                 connection.call(
-                    nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max,
-                    completion: { if case .success = $0 { answered.withLock { $0 += 1 } } }
+                    nowNanoseconds: ClusterClock.monotonicNanoseconds,
+                    deadlineNanoseconds: .max,
+                    completion: {
+                        if case .success = $0 {
+                            answered.withLock { $0 += 1 }
+                        }
+                    }
                 ) { id, frames in
                     sent = id
                     small.withUnsafeBytes { value in
                         var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                        (request.id, request.value) = (id, value)
+                        request.id = id
+                        request.value = value
                         frames.append(request)
                     }
                 }
@@ -77,10 +96,13 @@ import Testing
                 #expect(try await RawPeer.blocking { peer.value.sendFrame(answer) })
                 #expect(try await eventually { answered.withLock { $0 } > before })
             }
-            for sequence in 1...20 as ClosedRange<UInt64> { connection.post(.ping(sequence: 1000 + sequence, placement: 0, updates: [])) }
+            for sequence in 1...20 as ClosedRange<UInt64> {
+                connection.post(.ping(sequence: 1000 + sequence, placement: 0, updates: []))
+            }
             let isPosted = connection.post(large: ByteBuffer(bytes: large)) { id, frames in
                 var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (request.id, request.chunkedBytes) = (id, UInt64(large.count))
+                request.id = id
+                request.chunkedBytes = UInt64(large.count)
                 frames.append(request)
             }
             #expect(isPosted)
@@ -89,12 +111,15 @@ import Testing
                 while received.chunkBytes < large.count, let messages = peer.value.read() {
                     for message in messages {
                         switch message {
-                        case .request(let request) where request.kind == .set: received.calls += request.value == small ? 1 : 0
-                        case .gossip(.ping(1001...1020, _, _)): received.pings += 1
+                        case .request(let request) where request.kind == .set:
+                            received.calls += request.value == small ? 1 : 0
+                        case .gossip(.ping(1001...1020, _, _)):
+                            received.pings += 1
                         case .chunk(_, _, let bytes):
                             received.chunkBytes += bytes.count
                             _ = peer.value.sendFrame([.taken(chunks: 1)])
-                        default: break
+                        default:
+                            break
                         }
                     }
                 }
@@ -125,25 +150,46 @@ import Testing
 
     // MARK: Tampered frames
 
-    enum Attack: CaseIterable, Sendable { case changed, lost, repeated, swapped, reflected, plain, empty }
+    enum Attack: CaseIterable, Sendable {
+        case changed
+        case lost
+        case repeated
+        case swapped
+        case reflected
+        case plain
+        case empty
+    }
 
     @Test(arguments: Attack.allCases) func tamperedFrameClosesConnection(attack: Attack) async throws {
         try await run { bench in
-            let peer = try #require(try await peer(bench)), connection = try await bench.connection(to: id)
+            let peer = try #require(try await peer(bench))
+            let connection = try await bench.connection(to: id)
             let isCut = try await RawPeer.blocking {
-                let peer = peer.value, request = [OwnedMessage.request(OwnedRequest(kind: .readClock))]
+                let peer = peer.value
+                let request = [OwnedMessage.request(OwnedRequest(kind: .readClock))]
                 // Record the transport's first frame, so that the test can send it back to the transport.
-                while peer.recorded.isEmpty { _ = peer.read() }
-                let first = peer.frame(of: request), second = peer.frame(of: request), third = peer.frame(of: request)
+                while peer.recorded.isEmpty {
+                    _ = peer.read()
+                }
+                let first = peer.frame(of: request)
+                let second = peer.frame(of: request)
+                let third = peer.frame(of: request)
                 let bytes: [UInt8] =
                     switch attack {
-                    case .changed: first + second.flipping(bit: 100) + third
-                    case .lost: first + third
-                    case .repeated: first + first + second
-                    case .swapped: first + third + second
-                    case .reflected: first + peer.recorded
-                    case .plain: first + SampleFrame.bytes(of: request)
-                    case .empty: first + [0, 0, 0, 0]
+                    case .changed:
+                        first + second.flipping(bit: 100) + third
+                    case .lost:
+                        first + third
+                    case .repeated:
+                        first + first + second
+                    case .swapped:
+                        first + third + second
+                    case .reflected:
+                        first + peer.recorded
+                    case .plain:
+                        first + SampleFrame.bytes(of: request)
+                    case .empty:
+                        first + [0, 0, 0, 0]
                     }
                 return peer.write(bytes) && peer.readAll().last == .goodbye(.protocolError)
             }

@@ -9,7 +9,9 @@ import Testing
 @Suite(.parallel) struct FrameSplitterTests {
     private func payloads(of splitter: inout FrameSplitter) throws -> [[UInt8]] {
         var payloads: [[UInt8]] = []
-        while let frame = try splitter.next() { payloads.append(Array(frame.readableBytesView)) }
+        while let frame = try splitter.next() {
+            payloads.append(Array(frame.readableBytesView))
+        }
         return payloads
     }
 
@@ -24,7 +26,9 @@ import Testing
             let count = min(rest.count, Int(1 + random.next() % (random.next() % 2 == 0 ? 4 : 1500)))
             splitter.push(ByteBuffer(bytes: rest.prefix(count)))
             rest = rest.dropFirst(count)
-            if random.next() % 3 != 0 { received += try payloads(of: &splitter) }
+            if random.next() % 3 != 0 {
+                received += try payloads(of: &splitter)
+            }
         }
         received += try payloads(of: &splitter)
         #expect(received == sent, "PEERCACHE_SEED=\(seed)")

@@ -28,12 +28,15 @@ import Testing
 
     /// Reconnecting immediately would only repeat the error.
     @Test func peerSendingMalformedFramesIsRedialledWithBackoff() async throws {
-        let listener = UncheckedBox(try RawListener()), seed = listener.value.address, id = id
+        let listener = UncheckedBox(try RawListener())
+        let seed = listener.value.address
+        let id = id
         let bench = try await TransportFixture {
             $0.discovery = { [seed] }
             $0.gossip.freshDialsMax = 0  // Prevents probes from dialling.
         }
-        let settings = bench.settings, handshake = try TransportFixture.handshake(of: id)
+        let settings = bench.settings
+        let handshake = try TransportFixture.handshake(of: id)
         let accepted = Lock(0)
         async let serving: Void = RawPeer.blocking {
             while let peer = listener.value.accept() {
@@ -62,7 +65,8 @@ import Testing
             let value = ByteBuffer(repeating: 1, count: 12 << 20)
             async let call = connection.call(deadlineNanoseconds: .max, large: value) { id, frames in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                (request.id, request.chunkedBytes) = (id, UInt64(value.readableBytes))
+                request.id = id
+                request.chunkedBytes = UInt64(value.readableBytes)
                 frames.append(request)
             }
             #expect(try await eventually { connection.requestsInFlight == 1 })

@@ -11,8 +11,10 @@ import Testing
 /// before the gossip arrives, because the delay is proportional to that count.
 @Suite(.realTime, .serialized, .timeLimit(.minutes(2))) struct GossipQueueTests {
     private let id = PeerID(high: 0xF0, low: 1)
+
     private static let limits: @Sendable (inout ConnectionLimits) -> Void = {
-        ($0.outboundBytesMax, $0.largeBytesMax) = (256 << 20, 256 << 20)
+        $0.outboundBytesMax = 256 << 20
+        $0.largeBytesMax = 256 << 20
         $0.writeTimeout = .seconds(1000)
     }
 
@@ -24,7 +26,11 @@ import Testing
                 var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 value.withUnsafeReadableBytes {
-                    if isLarge { request.chunkedBytes = UInt64(bytes) } else { request.value = $0 }
+                    if isLarge {
+                        request.chunkedBytes = UInt64(bytes)
+                    } else {
+                        request.value = $0
+                    }
                     frames.append(request)
                 }
             }
@@ -37,11 +43,19 @@ import Testing
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             send(64 << 20 / bytes, valuesOf: bytes, on: connection)
             // Chunks are limited by the window, so only small values fill the socket.
-            if bytes <= WireLimits.chunkBytes { #expect(try await eventually { connection.isStalled }) }
+            if bytes <= WireLimits.chunkBytes {
+                #expect(try await eventually { connection.isStalled })
+            }
             connection.post(.ping(sequence: 77, placement: 0, updates: []))
             let box = UncheckedBox(peer)
             let ahead = try await RawPeer.blocking {
-                box.value.bytes { if case .gossip(.ping(77, _, _)) = $0 { true } else { false } }
+                box.value.bytes {
+                    if case .gossip(.ping(77, _, _)) = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                }
             }
             print("bytes ahead of a ping behind 64 MiB in values of \(bytes) bytes: \(ahead ?? -1)")
             #expect((ahead ?? .max) < 1536 << 10)
@@ -51,14 +65,18 @@ import Testing
 
     /// Large values do not count towards the limit for small items.
     @Test func smallItemsAreAcceptedWhenLargeBudgetIsFull() async throws {
-        try await TransportFixture.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (4 << 20, .seconds(1000)) }) { bench in
+        try await TransportFixture.run(limits: {
+            $0.largeBytesMax = 4 << 20
+            $0.writeTimeout = .seconds(1000)
+        }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             // Post values until one is rejected. The number that fits varies, because the socket may already have taken some of the data.
             var isFull = false
             for _ in 0..<12 where !isFull {
                 isFull = !connection.post(large: ByteBuffer(repeating: 1, count: 1 << 20)) { id, frames in
                     var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-                    (request.id, request.chunkedBytes) = (id, 1 << 20)
+                    request.id = id
+                    request.chunkedBytes = 1 << 20
                     frames.append(request)
                 }
             }
@@ -78,13 +96,17 @@ import Testing
             let record = MemberRecord(id: PeerID(high: 9, low: 9), address: PeerAddress(host: "127.0.0.1", port: 9))
             let claims = Array(repeating: MemberUpdate(Member(record, status: .alive), withRecord: true), count: 100)
             var dropped = 0
-            for sequence in 1...100 { dropped += connection.post(.ping(sequence: UInt64(sequence), placement: 0, updates: claims)) }
+            for sequence in 1...100 {
+                dropped += connection.post(.ping(sequence: UInt64(sequence), placement: 0, updates: claims))
+            }
             #expect(dropped > 50)
             let box = UncheckedBox(peer)
             let received = try await RawPeer.blocking {
                 var sequences: [UInt64] = []
                 while sequences.last != 100, let messages = box.value.read() {
-                    for case .gossip(.ping(let sequence, _, _)) in messages { sequences.append(sequence) }
+                    for case .gossip(.ping(let sequence, _, _)) in messages {
+                        sequences.append(sequence)
+                    }
                 }
                 return sequences
             }

@@ -6,9 +6,15 @@ import PeerCacheTestTraits
 
 /// Tests the limits on unauthenticated clients, such as those that connect and then send nothing.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HandshakeAdmissionTests {
-    private func id(_ number: Int) -> PeerID { PeerID(high: 0xF1, low: UInt64(number)) }
+    private func id(_ number: Int) -> PeerID {
+        PeerID(high: 0xF1, low: UInt64(number))
+    }
 
-    private func openIdleConnections(_ bench: TransportFixture, _ count: Int, from hosts: ClosedRange<UInt8> = 1...1) async throws
+    private func openIdleConnections(
+        _ bench: TransportFixture,
+        _ count: Int,
+        from hosts: ClosedRange<UInt8> = 1...1
+    ) async throws
         -> UncheckedBox<
             [RawPeer]
         >
@@ -20,7 +26,8 @@ import PeerCacheTestTraits
     }
 
     private func member(_ bench: TransportFixture, _ id: PeerID) async throws -> UncheckedBox<RawPeer> {
-        let introduction = try bench.introduction(of: id), port = bench.port
+        let introduction = try bench.introduction(of: id)
+        let port = bench.port
         let member = try await RawPeer.blocking {
             let peer = try RawPeer(port: port)
             _ = peer.write(introduction)
@@ -47,7 +54,9 @@ import PeerCacheTestTraits
     @Test func authenticatedConnectionsDoNotCountAsPending() async throws {
         try await TransportFixture.run { bench in
             var members: [UncheckedBox<RawPeer>] = []
-            for number in 1...40 { members.append(try await member(bench, id(number))) }
+            for number in 1...40 {
+                members.append(try await member(bench, id(number)))
+            }
             #expect(bench.transport.directory.all().count == 40)
             #expect(bench.transport.counts.handshakesRefused == 0)
             withExtendedLifetime(members) {}
@@ -66,12 +75,15 @@ import PeerCacheTestTraits
 
     /// An attacker can replay a captured hello, and each replay costs a key agreement.
     @Test func oneAddressCannotExhaustKeyAgreements() {
-        let admission = HandshakeAdmission(), second: Int64 = 1_000_000_000
+        let admission = HandshakeAdmission()
+        let second: Int64 = 1_000_000_000
         var now = second
         for _ in 0..<50 {
             let granted = (0..<1000).count { _ in admission.allowsKeyAgreement(with: "192.0.2.1", nowNanoseconds: now) }
             #expect(granted <= HandshakeAdmission.agreementsPerSecond / 2 + 1)
-            for member in 0..<10 { #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", nowNanoseconds: now)) }
+            for member in 0..<10 {
+                #expect(admission.allowsKeyAgreement(with: "198.51.100.\(member)", nowNanoseconds: now))
+            }
             now += second / 10
         }
         // If no other address is connecting, one address may use almost the whole budget of key agreements.

@@ -9,13 +9,16 @@ import Testing
 
 /// Tests a transport on a real socket against peers that pass the handshake and then violate the protocol.
 @Suite(.realTime, .timeLimit(.minutes(2))) struct HostilePeerTests {
-    private func id(_ number: Int) -> PeerID { PeerID(high: 0xF0, low: UInt64(number)) }
+    private func id(_ number: Int) -> PeerID {
+        PeerID(high: 0xF0, low: UInt64(number))
+    }
 
     /// Each client sends its handshake and immediately resets the connection. The transport then fails to write its handshake answer, but
     /// it still reads the rest of the client's data. The connection must not remain registered as established.
     @Test func resetDuringHandshakeLeavesNoConnection() async throws {
         try await TransportFixture.run { bench in
-            let introductions = try (1...300).map { try bench.introduction(of: id($0)) }, port = bench.port
+            let introductions = try (1...300).map { try bench.introduction(of: id($0)) }
+            let port = bench.port
             try await RawPeer.blocking {
                 for introduction in introductions {
                     let peer = try RawPeer(port: port)
@@ -39,12 +42,15 @@ import Testing
     /// Data that follows a goodbye is ignored, so it must not be buffered.
     @Test(arguments: [Goodbye.idle, .replaced, .leaving, .protocolError]) func goodbyeClosesConnection(goodbye: Goodbye) async throws {
         try await TransportFixture.run { bench in
-            let introduction = try bench.introduction(of: id(1)), port = bench.port
+            let introduction = try bench.introduction(of: id(1))
+            let port = bench.port
             let isCut = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
                 _ = peer.write(introduction + SampleFrame.bytes(of: [.goodbye(goodbye)]))
                 let flood = SampleFrame.bytes(of: [.chunk(id: 1, isResponse: false, bytes: [UInt8](repeating: 1, count: 200_000))])
-                for _ in 0..<300 where !peer.write(flood) { return true }
+                for _ in 0..<300 where !peer.write(flood) {
+                    return true
+                }
                 return false
             }
             #expect(isCut, "60 MB were accepted after the goodbye")
@@ -55,12 +61,16 @@ import Testing
     /// without a value are still sent, and the connection stays open.
     @Test func responsesBeyondQueueLimitBecomeOverloaded() async throws {
         try await TransportFixture.run(limits: { $0.outboundBytesMax = 100_000 }) { bench in
-            let (peer, _) = try await bench.peer(id(1)), box = UncheckedBox(peer), value = [UInt8](repeating: 3, count: 10_000)
+            let (peer, _) = try await bench.peer(id(1))
+            let box = UncheckedBox(peer)
+            let value = [UInt8](repeating: 3, count: 10_000)
             bench.handler.onRequest.withLock { handler in
                 handler = { id, connection in
                     value.withUnsafeBytes { bytes in
                         var response = WireResponse(id: id, status: .ok)
-                        if !id.isMultiple(of: 3) { response.value = bytes }
+                        if !id.isMultiple(of: 3) {
+                            response.value = bytes
+                        }
                         connection.respond(response)
                     }
                 }
@@ -76,7 +86,9 @@ import Testing
                     _ = box.value.write(Array(frames.take(hlc: 0).readableBytesView))
                     var answers: [UInt64: ResponseStatus] = [:]
                     while answers.count < 30, let messages = box.value.read() {
-                        for case .response(let response) in messages { answers[response.id] = response.status }
+                        for case .response(let response) in messages {
+                            answers[response.id] = response.status
+                        }
                     }
                     return answers
                 }
@@ -90,7 +102,8 @@ import Testing
     /// Unsolicited chunked responses must not use up the memory that a real response needs.
     @Test func unsolicitedChunkedResponsesReserveNoMemory() async throws {
         try await TransportFixture.run { bench in
-            let introduction = try bench.introduction(of: id(1)), port = bench.port
+            let introduction = try bench.introduction(of: id(1))
+            let port = bench.port
             let value = [UInt8](repeating: 3, count: 1000)
             async let served: Bool = RawPeer.blocking {
                 let peer = try RawPeer(port: port)
@@ -117,7 +130,10 @@ import Testing
                 request.id = id
                 frames.append(request)
             }
-            guard case .success(let response) = answer else { Issue.record("\(answer)"); return }
+            guard case .success(let response) = answer else {
+                Issue.record("\(answer)")
+                return
+            }
             #expect(response.value == ByteBuffer(bytes: value))
             #expect(try await served)
         }
@@ -126,7 +142,8 @@ import Testing
     /// New calls on a draining connection would fail immediately, so the directory must stop returning it.
     @Test func drainingDuplicateConnectionGetsNoNewCalls() async throws {
         try await TransportFixture.run { bench in
-            let introduction = try bench.introduction(of: id(1)), port = bench.port
+            let introduction = try bench.introduction(of: id(1))
+            let port = bench.port
             let peer = try await RawPeer.blocking {
                 let peer = try RawPeer(port: port)
                 _ = peer.write(introduction)
@@ -151,7 +168,8 @@ import Testing
     /// Gossip can arrive faster than `GossipMachine` handles it. The excess is dropped instead of being queued without limit.
     @Test func gossipFloodIsDropped() async throws {
         try await TransportFixture.run { bench in
-            let introduction = try bench.introduction(of: id(1)), port = bench.port
+            let introduction = try bench.introduction(of: id(1))
+            let port = bench.port
             let members = (1...2000).map { number in
                 var record = MemberRecord(id: PeerID(high: UInt64(number), low: UInt64(number)), address: ClosedPorts.first)
                 record.weight = 0
@@ -177,11 +195,20 @@ import Testing
 }
 
 extension Result<PeerResponse, PeerCallError> {
-    var isClosed: Bool { if case .failure(.closed) = self { true } else { false } }
+    var isClosed: Bool {
+        if case .failure(.closed) = self {
+            true
+        } else {
+            false
+        }
+    }
 }
 
 /// Passes a non-`Sendable` value between tasks. This is safe only if one task at a time uses the value.
 struct UncheckedBox<Value>: @unchecked Sendable {
     let value: Value
-    init(_ value: Value) { self.value = value }
+
+    init(_ value: Value) {
+        self.value = value
+    }
 }

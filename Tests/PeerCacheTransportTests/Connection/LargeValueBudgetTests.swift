@@ -11,26 +11,36 @@ import PeerCacheTestTraits
     private static let megabyte = 1 << 20
 
     private func call(
-        _ connection: PeerConnection, within time: Duration = .seconds(1000), isLeft: (@Sendable () -> Bool)? = nil
+        _ connection: PeerConnection,
+        within time: Duration = .seconds(1000),
+        isLeft: (@Sendable () -> Bool)? = nil
     ) async -> PeerCallError? {
         let deadline = ClusterClock.monotonicNanoseconds + Int64(time / .nanoseconds(1))
         let value = ByteBuffer(repeating: 1, count: Self.megabyte)
         let answer = await connection.call(deadlineNanoseconds: deadline, large: value, isAbandoned: isLeft) { id, frames in
             var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
-            (request.id, request.chunkedBytes) = (id, UInt64(Self.megabyte))
+            request.id = id
+            request.chunkedBytes = UInt64(Self.megabyte)
             frames.append(request)
         }
-        if case .failure(let error) = answer { return error }
+        if case .failure(let error) = answer {
+            return error
+        }
         return nil
     }
 
     /// Runs `body` with a connection whose peer does not read, after two 1 MiB values have used up the budget for large values.
     private func withFullConnection(_ body: @escaping @Sendable (PeerConnection, UncheckedBox<RawPeer>) async throws -> Void) async throws {
-        try await TransportFixture.run(limits: { ($0.largeBytesMax, $0.writeTimeout) = (2 << 20, .seconds(1000)) }) { bench in
+        try await TransportFixture.run(limits: {
+            $0.largeBytesMax = 2 << 20
+            $0.writeTimeout = .seconds(1000)
+        }) { bench in
             let (peer, connection) = try await bench.peer(id, windowBytes: 64 << 10)
             let box = UncheckedBox(peer)
             try await withThrowingTaskGroup(of: Void.self) { group in
-                for _ in 0..<2 { group.addTask { _ = await call(connection) } }
+                for _ in 0..<2 {
+                    group.addTask { _ = await call(connection) }
+                }
                 #expect(try await eventually { connection.requestsInFlight == 2 })
                 try await body(connection, box)
                 box.value.closeBothWays()
@@ -53,7 +63,8 @@ import PeerCacheTestTraits
     /// callers down. Without a limit, each value would stay queued until its deadline.
     @Test func abandonedLargeValuesAreBounded() async throws {
         try await withFullConnection { connection, _ in
-            let left = Recorder<Bool>(), over = Recorder<PeerCallError?>()
+            let left = Recorder<Bool>()
+            let over = Recorder<PeerCallError?>()
             let waiting = Task { await call(connection) { false } }
             let copies = (0..<5).map { _ in
                 Task { over.append(await call(connection) { !left.all.isEmpty }) }
@@ -64,9 +75,13 @@ import PeerCacheTestTraits
             #expect(try await eventually { over.all.count == 3 }, "two 1 MB values may stay queued")
             #expect(over.all.allSatisfy { $0 == .overloaded })
             waiting.cancel()
-            for copy in copies { copy.cancel() }
+            for copy in copies {
+                copy.cancel()
+            }
             #expect(await waiting.value == .cancelled)
-            for copy in copies { await copy.value }
+            for copy in copies {
+                await copy.value
+            }
             #expect(over.all.count == 5)
         }
     }

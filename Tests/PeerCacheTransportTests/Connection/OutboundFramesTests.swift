@@ -13,12 +13,16 @@ import Testing
         var splitter = FrameSplitter()
         splitter.push(stream)
         var payloads: [[UInt8]] = []
-        while let frame = try splitter.next() { payloads.append(Array(frame.readableBytesView)) }
+        while let frame = try splitter.next() {
+            payloads.append(Array(frame.readableBytesView))
+        }
         #expect(splitter.pendingBytes == 0)
         return payloads
     }
 
-    private func decoded(_ payloads: [[UInt8]]) throws -> [OwnedMessage] { try payloads.flatMap { try SampleFrame.decode($0).get() } }
+    private func decoded(_ payloads: [[UInt8]]) throws -> [OwnedMessage] {
+        try payloads.flatMap { try SampleFrame.decode($0).get() }
+    }
 
     @Test func smallItemsShareAFrame() throws {
         var frames = OutboundFrames()
@@ -88,12 +92,16 @@ import Testing
         ]
         for (name, append) in appends {
             var frames = OutboundFrames()
-            for id in 0..<20_000 { append(&frames, UInt64(id)) }
+            for id in 0..<20_000 {
+                append(&frames, UInt64(id))
+            }
             var count = 0
             for payload in try payloads(frames.take(hlc: 1)) {
                 switch SampleFrame.decode(payload) {
-                case .success(let messages): count += messages.count
-                case .failure(let error): Issue.record("\(name): a frame of \(payload.count) bytes is refused: \(error)")
+                case .success(let messages):
+                    count += messages.count
+                case .failure(let error):
+                    Issue.record("\(name): a frame of \(payload.count) bytes is refused: \(error)")
                 }
             }
             #expect(count == 20_000, "\(name)")

@@ -8,7 +8,10 @@ import PeerCacheWireSamples
 
 /// A scripted peer on a raw socket, which sends whatever a test tells it to. Its methods block, so call them inside ``blocking(_:)``.
 final class RawPeer {
-    struct Failed: Error { let call: String, errno: CInt }
+    struct Failed: Error {
+        let call: String
+        let errno: CInt
+    }
 
     private let descriptor: CInt
     private var splitter = FrameSplitter()
@@ -40,9 +43,13 @@ final class RawPeer {
             setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &bytes, socklen_t(MemoryLayout.size(ofValue: bytes)))
         }
         let result = Self.withAddress(host, 0) { bind(descriptor, $0, $1) }
-        guard result == 0 else { throw Failed(call: "bind", errno: errno) }
+        guard result == 0 else {
+            throw Failed(call: "bind", errno: errno)
+        }
         let connected = Self.withAddress(1, port) { connect(descriptor, $0, $1) }
-        guard connected == 0 else { throw Failed(call: "connect", errno: errno) }
+        guard connected == 0 else {
+            throw Failed(call: "connect", errno: errno)
+        }
         setTimeouts()
     }
 
@@ -52,7 +59,9 @@ final class RawPeer {
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &timeout, socklen_t(MemoryLayout.size(ofValue: timeout)))
     }
 
-    deinit { close(descriptor) }
+    deinit {
+        close(descriptor)
+    }
 
     fileprivate static func withAddress(_ host: UInt8, _ port: UInt16, _ body: (UnsafePointer<sockaddr>, socklen_t) -> CInt) -> CInt {
         var address = sockaddr_in()
@@ -68,7 +77,10 @@ final class RawPeer {
     /// Returns all bytes that a dialer sends to open a connection: the hello message, the finish message and the hello frame. A test can
     /// send them all at once if no secret is configured, because the finish message then does not depend on the listener's answer.
     static func introduction(
-        of id: PeerID, _ configuration: HandshakeConfiguration, _ settings: SettingsFingerprint, hlc: UInt64 = 0
+        of id: PeerID,
+        _ configuration: HandshakeConfiguration,
+        _ settings: SettingsFingerprint,
+        hlc: UInt64 = 0
     ) -> [UInt8] {
         DialerHandshake(configuration, expecting: nil).hello + [UInt8](repeating: 0, count: HandshakeSize.finish)
             + helloFrame(of: id, port: 1, settings, hlc)
@@ -101,7 +113,8 @@ final class RawPeer {
             let (finish, result) = try? handshake.handle(answer: answer)
         else { return nil }
         let cipher = result.frameCipher(isDialer: true)
-        (sealer, splitter) = (cipher?.sealer, FrameSplitter(cipher?.opener))
+        sealer = cipher?.sealer
+        splitter = FrameSplitter(cipher?.opener)
         return write(finish) && sendFrame([Self.hello(of: id, port: 1, settings)]) ? result : nil
     }
 
@@ -112,7 +125,9 @@ final class RawPeer {
     }
 
     /// Sends the messages in one frame. Returns `false` if the other end has closed.
-    func sendFrame(_ messages: [OwnedMessage]) -> Bool { write(frame(of: messages)) }
+    func sendFrame(_ messages: [OwnedMessage]) -> Bool {
+        write(frame(of: messages))
+    }
 
     /// Returns `false` if the other end has closed.
     func write(_ bytes: [UInt8]) -> Bool {
@@ -131,7 +146,9 @@ final class RawPeer {
         let count = recv(descriptor, &bytes, bytes.count, 0)
         guard count > 0 else { return nil }
         bytesRead += count
-        if sealer != nil { recorded += bytes.prefix(count) }
+        if sealer != nil {
+            recorded += bytes.prefix(count)
+        }
         splitter.push(.init(bytes: bytes.prefix(count)))
         var messages: [OwnedMessage] = []
         while let frame = (try? splitter.next()) ?? nil {
@@ -144,13 +161,17 @@ final class RawPeer {
     func bytes(until isWanted: (OwnedMessage) -> Bool) -> Int? {
         let before = bytesRead
         while let messages = read() {
-            if messages.contains(where: isWanted) { return bytesRead - before }
+            if messages.contains(where: isWanted) {
+                return bytesRead - before
+            }
         }
         return nil
     }
 
     /// Reads and discards the handshake answer.
-    func readAnswer() -> Bool { read(count: HandshakeSize.answer) != nil }
+    func readAnswer() -> Bool {
+        read(count: HandshakeSize.answer) != nil
+    }
 
     private func read(count: Int) -> [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: count)
@@ -160,11 +181,15 @@ final class RawPeer {
     /// Returns all messages up to the end of the stream.
     func readAll() -> [OwnedMessage] {
         var messages: [OwnedMessage] = []
-        while let more = read() { messages += more }
+        while let more = read() {
+            messages += more
+        }
         return messages
     }
 
-    func closeBothWays() { shutdown(descriptor, CInt(SHUT_RDWR)) }
+    func closeBothWays() {
+        shutdown(descriptor, CInt(SHUT_RDWR))
+    }
 
     /// Configures the socket to send a reset when it is closed.
     func closeByReset() {
@@ -185,17 +210,22 @@ final class RawListener {
         guard RawPeer.withAddress(1, 0, { bind(descriptor, $0, $1) }) == 0, listen(descriptor, backlog) == 0 else {
             throw RawPeer.Failed(call: "listen", errno: errno)
         }
-        var bound = sockaddr_in(), size = socklen_t(MemoryLayout<sockaddr_in>.size)
+        var bound = sockaddr_in()
+        var size = socklen_t(MemoryLayout<sockaddr_in>.size)
         let result = withUnsafeMutablePointer(to: &bound) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { getsockname(descriptor, $0, &size) }
         }
-        guard result == 0 else { throw RawPeer.Failed(call: "getsockname", errno: errno) }
+        guard result == 0 else {
+            throw RawPeer.Failed(call: "getsockname", errno: errno)
+        }
         address = PeerAddress(host: "127.0.0.1", port: UInt16(bigEndian: bound.sin_port))
         var timeout = timeval(tv_sec: 20, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &timeout, socklen_t(MemoryLayout.size(ofValue: timeout)))
     }
 
-    deinit { close(descriptor) }
+    deinit {
+        close(descriptor)
+    }
 
     /// Returns the next connection, or `nil` if none arrived for 20 s or the listener was stopped.
     func accept() -> RawPeer? {
@@ -204,7 +234,11 @@ final class RawListener {
     }
 
     /// Unblocks ``accept()``, and makes the port refuse further connections.
-    func stop() { shutdown(descriptor, CInt(SHUT_RDWR)) }
+    func stop() {
+        shutdown(descriptor, CInt(SHUT_RDWR))
+    }
 }
 
-private func systemAccept(_ descriptor: CInt) -> CInt { accept(descriptor, nil, nil) }
+private func systemAccept(_ descriptor: CInt) -> CInt {
+    accept(descriptor, nil, nil)
+}

@@ -8,17 +8,27 @@ import Testing
 private final class Bench<Waiter> {
     private var table: RequestTable<Waiter>
 
-    init(countMax: Int) { table = RequestTable(countMax: countMax) }
+    init(countMax: Int) {
+        table = RequestTable(countMax: countMax)
+    }
 
     var count: Int { table.count }
+
     func insert(_ waiter: Waiter, now: Int64 = 0, deadline: Int64 = 100) -> UInt64? {
         table.insert(waiter, sentNanoseconds: now, deadlineNanoseconds: deadline)
     }
-    func take(_ id: UInt64) -> Waiter? { table.take(id) }
+
+    func take(_ id: UInt64) -> Waiter? {
+        table.take(id)
+    }
+
     func takeExpired(now: Int64, sentBefore: Int64 = .min) -> [(id: UInt64, waiter: Waiter)] {
         table.takeExpired(nowNanoseconds: now, sentBefore: sentBefore)
     }
-    func takeAll() -> [Waiter] { table.takeAll() }
+
+    func takeAll() -> [Waiter] {
+        table.takeAll()
+    }
 }
 
 @Suite(.parallel) struct RequestTableTests {
@@ -39,7 +49,9 @@ private final class Bench<Waiter> {
     @Test func unknownIDsHaveNoWaiter() throws {
         let table = Bench<String>(countMax: 4)
         let id = try #require(table.insert("a"))
-        for unknown in [0, 1, UInt64(UInt32.max), 1 << 63, .max, id &+ 1, id &+ 1 << 32] { #expect(table.take(unknown) == nil) }
+        for unknown in [0, 1, UInt64(UInt32.max), 1 << 63, .max, id &+ 1, id &+ 1 << 32] {
+            #expect(table.take(unknown) == nil)
+        }
         #expect(table.take(id) == "a")
     }
 
@@ -102,7 +114,9 @@ private final class Bench<Waiter> {
                 let expired = table.takeExpired(now: now)
                 let due = model.filter { $0.value.deadline <= now }
                 #expect(Set(expired.map(\.id)) == Set(due.keys), "PEERCACHE_SEED=\(seed), step \(step)")
-                for id in due.keys { model[id] = nil }
+                for id in due.keys {
+                    model[id] = nil
+                }
                 finished += due.keys
             }
             #expect(table.count == model.count, "PEERCACHE_SEED=\(seed), step \(step)")

@@ -15,19 +15,24 @@ import Testing
         try await TransportFixture.run { bench in
             for round in 1...20 as ClosedRange<UInt64> {
                 var peer: RawPeer? = try await bench.peer(PeerID(high: 0xF1, low: round)).0
-                let isReset = DispatchSemaphore(value: 0), seen = Lock<[UInt64]>([]), closed = bench.handler.closed
+                let isReset = DispatchSemaphore(value: 0)
+                let seen = Lock<[UInt64]>([])
+                let closed = bench.handler.closed
                 bench.handler.onRequest.withLock { handler in
                     handler = { id, connection in
                         let count = seen.withLock { seen in
                             seen.append(id)
                             return seen.count
                         }
-                        if count == 1 { _ = isReset.wait(timeout: .now() + 10) }
+                        if count == 1 {
+                            _ = isReset.wait(timeout: .now() + 10)
+                        }
                         connection.respond(WireResponse(id: id, status: .ok))
                     }
                 }
                 // The transport's first read is short, so it contains only the first frame. The other frames stay in the socket.
-                let frames = (0..<20).map { $0 * 100 + 1...$0 * 100 + 60 as ClosedRange<UInt64> }, bytes = frames.flatMap(frame)
+                let frames = (0..<20).map { $0 * 100 + 1...$0 * 100 + 60 as ClosedRange<UInt64> }
+                let bytes = frames.flatMap(frame)
                 _ = peer?.write(bytes)
                 peer?.closeByReset()
                 peer = nil

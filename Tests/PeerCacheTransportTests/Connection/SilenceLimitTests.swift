@@ -19,5 +19,7 @@ import PeerCacheTestTraits
         #expect(expiry(receivedAt: 130, probed: 140) == 170)
     }
 
-    @Test func lateProbeStillGetsHalfOfTheLimit() { #expect(expiry(receivedAt: 0, probed: 500) == 520) }
+    @Test func lateProbeStillGetsHalfOfTheLimit() {
+        #expect(expiry(receivedAt: 0, probed: 500) == 520)
+    }
 }

@@ -20,29 +20,39 @@ final class TransportFixture: Sendable {
     private let running: Task<Void, Never>
 
     init(
-        _ id: PeerID = TransportFixture.id, clock: ClusterClock = ClusterClock(),
-        configure: (inout TransportConfiguration) -> Void = { _ in }, onEvent: @escaping @Sendable (MembershipEvent) -> Void = { _ in }
+        _ id: PeerID = TransportFixture.id,
+        clock: ClusterClock = ClusterClock(),
+        configure: (inout TransportConfiguration) -> Void = { _ in },
+        onEvent: @escaping @Sendable (MembershipEvent) -> Void = { _ in }
     ) async throws {
         var configuration = TransportConfiguration(
-            handshake: try Self.handshake(of: id), settings: settings,
-            bind: PeerAddress(host: "127.0.0.1", port: 0), record: MemberRecord(id: id, address: PeerAddress(host: "127.0.0.1", port: 0)),
+            handshake: try Self.handshake(of: id),
+            settings: settings,
+            bind: PeerAddress(host: "127.0.0.1", port: 0),
+            record: MemberRecord(id: id, address: PeerAddress(host: "127.0.0.1", port: 0)),
             group: MultiThreadedEventLoopGroup.singleton,
-            logger: Logger(label: "bench") { _ in SwiftLogNoOpLogHandler() })
+            logger: Logger(label: "bench") { _ in SwiftLogNoOpLogHandler() }
+        )
         configuration.limits.requestsMax = 100
         // Use long timeouts, because scripted peers send only what the test needs and the host may be slow.
         configuration.limits.unresponsiveTimeout = .seconds(100)
         configuration.gossip.period = .seconds(60)
         configure(&configuration)
-        let heard = Recorder<MembershipEvent>(), reported = Recorder<GossipMachine.ConnectionOutcome>()
+        let heard = Recorder<MembershipEvent>()
+        let reported = Recorder<GossipMachine.ConnectionOutcome>()
         self.reported = reported
         self.recordedEvents = heard
         let transport = PeerTransport(
-            configuration, clock: clock, directory: ConnectionDirectory(), requestHandler: handler,
+            configuration,
+            clock: clock,
+            directory: ConnectionDirectory(),
+            requestHandler: handler,
             onEvent: { event, _ in
                 heard.append(event)
                 onEvent(event)
             },
-            onOutcome: { reported.append($1) })
+            onOutcome: { reported.append($1) }
+        )
         self.transport = transport
         address = try await transport.start()
         running = Task { await transport.run() }
@@ -52,7 +62,15 @@ final class TransportFixture: Sendable {
     var events: [MembershipEvent] { recordedEvents.all }
 
     /// The outcomes of dials and connections reported so far, except for successful handshakes.
-    var evidence: [GossipMachine.ConnectionOutcome] { reported.all.filter { if case .established = $0 { false } else { true } } }
+    var evidence: [GossipMachine.ConnectionOutcome] {
+        reported.all.filter {
+            if case .established = $0 {
+                false
+            } else {
+                true
+            }
+        }
+    }
 
     func stop() async {
         running.cancel()
@@ -70,7 +88,8 @@ final class TransportFixture: Sendable {
 
     /// Connects a raw peer with this ID, and returns it with the transport's end of the connection.
     func peer(_ id: PeerID, windowBytes: CInt = 0) async throws -> (RawPeer, PeerConnection) {
-        let introduction = try introduction(of: id), port = port
+        let introduction = try introduction(of: id)
+        let port = port
         let peer = try await RawPeer.blocking {
             let peer = try RawPeer(port: port, windowBytes: windowBytes)
             _ = peer.write(introduction)
@@ -86,10 +105,13 @@ final class TransportFixture: Sendable {
     }
 
     static func run(
-        limits: (inout ConnectionLimits) -> Void = { _ in }, _ body: (TransportFixture) async throws -> Void
+        limits: (inout ConnectionLimits) -> Void = { _ in },
+        _ body: (TransportFixture) async throws -> Void
     ) async throws {
         let bench = try await TransportFixture { limits(&$0.limits) }
-        do { try await body(bench) } catch {
+        do {
+            try await body(bench)
+        } catch {
             await bench.stop()
             throw error
         }
@@ -102,7 +124,9 @@ final class Recorder<Element: Sendable>: Sendable {
     private let elements = Lock<[Element]>([])
     var all: [Element] { elements.withLock { $0 } }
 
-    func append(_ element: Element) { elements.withLock { $0.append(element) } }
+    func append(_ element: Element) {
+        elements.withLock { $0.append(element) }
+    }
 }
 
 /// A request handler that counts requests. It responds only if the test does so in `onRequest`.
@@ -118,16 +142,22 @@ final class RequestCounter: PeerRequestHandler {
         state.withLock { $0.requests += 1 }
         onRequest.withLock { $0 }?(request.id, connection)
     }
+
     func cancelled(requestID: UInt64, on connection: PeerConnection) {}
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID) {}
-    func closed(_ connection: PeerConnection) { state.withLock { $0.closed += 1 } }
+
+    func closed(_ connection: PeerConnection) {
+        state.withLock { $0.closed += 1 }
+    }
 }
 
 /// Polls until the condition is true. Returns `false` if the condition is still false after 20 s.
 func eventually(_ condition: () -> Bool) async throws -> Bool {
     let deadline = ContinuousClock.now + .seconds(20)
     while ContinuousClock.now < deadline {
-        if condition() { return true }
+        if condition() {
+            return true
+        }
         try await Task.sleep(for: .milliseconds(5))
     }
     return condition()
@@ -144,5 +174,7 @@ struct LineRecorder: LogHandler {
         set { metadata[key] = newValue }
     }
 
-    func log(event: LogEvent) { lines.append("\(event.message)") }
+    func log(event: LogEvent) {
+        lines.append("\(event.message)")
+    }
 }

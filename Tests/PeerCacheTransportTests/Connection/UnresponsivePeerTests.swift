@@ -11,7 +11,9 @@ import Testing
     private let id = PeerID(high: 0xF0, low: 3)
 
     private func call(
-        _ connection: PeerConnection, failsFast: Bool = true, silenceLimit: Int64? = nil
+        _ connection: PeerConnection,
+        failsFast: Bool = true,
+        silenceLimit: Int64? = nil
     ) async -> Result<ResponseStatus, PeerCallError> {
         await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: failsFast, silenceLimit: silenceLimit) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
@@ -22,7 +24,9 @@ import Testing
 
     private func answers(to requests: [UInt64]) -> [UInt8] {
         var frames = OutboundFrames()
-        for id in requests { frames.append(WireResponse(id: id, status: .ok)) }
+        for id in requests {
+            frames.append(WireResponse(id: id, status: .ok))
+        }
         return Array(frames.take(hlc: 0).readableBytesView)
     }
 
@@ -32,16 +36,21 @@ import Testing
             #expect(await call(connection) == .failure(.timedOut))
             // These calls must fail immediately. Otherwise, each call would wait one second for the timeout.
             let start = ContinuousClock.now
-            for _ in 0..<100 { #expect(await call(connection) == .failure(.timedOut)) }
+            for _ in 0..<100 {
+                #expect(await call(connection) == .failure(.timedOut))
+            }
             #expect(ContinuousClock.now - start < .seconds(20))
             #expect(connection.requestsInFlight == 0)
 
             #expect(peer.write(answers(to: [4711])))
             // Now that the peer has sent something, calls wait for their responses again.
-            let box = UncheckedBox(peer), answers = answers
+            let box = UncheckedBox(peer)
+            let answers = answers
             async let answer = RawPeer.blocking {
                 while let messages = box.value.read() {
-                    for case .request(let request) in messages { _ = box.value.write(answers([request.id])) }
+                    for case .request(let request) in messages {
+                        _ = box.value.write(answers([request.id]))
+                    }
                 }
             }
             try await until("the peer is responsive again") { await call(connection) == .success(.ok) }
@@ -60,7 +69,8 @@ import Testing
             }
             #expect(
                 refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self),
-                "the probe has been unanswered for longer than the limit")
+                "the probe has been unanswered for longer than the limit"
+            )
             peer.closeBothWays()
         }
     }
@@ -69,9 +79,11 @@ import Testing
     @Test func slowPeerThatAnswersProbesDoesNotTimeOut() async throws {
         try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
-            let box = UncheckedBox(peer), answers = answers
+            let box = UncheckedBox(peer)
+            let answers = answers
             async let questions = RawPeer.blocking {
-                var slow: [UInt64] = [], questions = 0
+                var slow: [UInt64] = []
+                var questions = 0
                 while let messages = box.value.read() {
                     for case .request(let request) in messages {
                         guard request.id >> 63 == 1 else {
@@ -80,7 +92,9 @@ import Testing
                         }
                         questions += 1
                         _ = box.value.write(answers([request.id]))
-                        if questions == 4 { _ = box.value.write(answers(slow)) }
+                        if questions == 4 {
+                            _ = box.value.write(answers(slow))
+                        }
                     }
                 }
                 return questions
@@ -93,7 +107,9 @@ import Testing
 
     private func until(_ what: String, _ condition: () async -> Bool) async throws {
         for _ in 0..<1000 {
-            if await condition() { return }
+            if await condition() {
+                return
+            }
             try await Task.sleep(for: .milliseconds(10))
         }
         Issue.record("\(what): never")

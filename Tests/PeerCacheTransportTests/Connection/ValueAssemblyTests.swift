@@ -11,16 +11,25 @@ import Testing
 private final class Bench {
     private var assembly: ValueAssembly
 
-    init(_ limits: ConnectionLimits) { assembly = ValueAssembly(limits: limits) }
+    init(_ limits: ConnectionLimits) {
+        assembly = ValueAssembly(limits: limits)
+    }
 
     func begin(_ id: UInt64, _ header: ValueAssembly.Header, bytes: UInt64, now: Int64 = 0) -> Bool {
         assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
     }
+
     func add(_ chunk: [UInt8], _ id: UInt64, isResponse: Bool = false) throws -> ValueAssembly.CompleteValue? {
         try chunk.withUnsafeBytes { try assembly.add($0, id: id, isResponse: isResponse) }
     }
-    func cancel(_ id: UInt64) { assembly.cancel(id: id) }
-    func expire(now: Int64) { assembly.expire(nowNanoseconds: now) }
+
+    func cancel(_ id: UInt64) {
+        assembly.cancel(id: id)
+    }
+
+    func expire(now: Int64) {
+        assembly.expire(nowNanoseconds: now)
+    }
 }
 
 @Suite(.parallel) struct ValueAssemblyTests {
@@ -32,13 +41,16 @@ private final class Bench {
         return limits
     }()
     private var request: ValueAssembly.Header { request(.set) }
+
     private func request(_ kind: RequestKind) -> ValueAssembly.Header {
         var request = OwnedRequest(kind: kind)
-        (request.key, request.cache) = ([1, 2], [3])
+        request.key = [1, 2]
+        request.cache = [3]
         var header: ValueAssembly.Header?
         request.withWire { header = .request(StoredRequest($0)) }
         return header ?? .response(PeerResponse(status: .ok))
     }
+
     private let response = ValueAssembly.Header.response(PeerResponse(status: .ok))
 
     /// A stored request must copy its fields, because their frame is freed before the last chunk of the value arrives.
@@ -65,7 +77,10 @@ private final class Bench {
         #expect(try assembly.add([1], 1) == nil)
         #expect(try assembly.add([9, 8], 1, isResponse: true)?.value == ByteBuffer(bytes: [9, 8]))
         let complete = try assembly.add([2, 3], 1)
-        guard case .request(let stored)? = complete?.header, let value = complete?.value else { Issue.record("no request"); return }
+        guard case .request(let stored)? = complete?.header, let value = complete?.value else {
+            Issue.record("no request")
+            return
+        }
         #expect(value == ByteBuffer(bytes: [1, 2, 3]))
         stored.withRequest(value: value) { request in
             #expect(OwnedMessage(.request(request)) != .cancel(id: 0))
@@ -82,9 +97,13 @@ private final class Bench {
             #expect(!assembly.begin(1, request, bytes: bytes))
             #expect(!assembly.begin(1, response, bytes: bytes))
         }
-        for id in 1...3 as ClosedRange<UInt64> { #expect(assembly.begin(id, request, bytes: 1000)) }
+        for id in 1...3 as ClosedRange<UInt64> {
+            #expect(assembly.begin(id, request, bytes: 1000))
+        }
         #expect(!assembly.begin(4, request, bytes: 1))
-        for id in 1...2 as ClosedRange<UInt64> { #expect(assembly.begin(id, response, bytes: 1000)) }
+        for id in 1...2 as ClosedRange<UInt64> {
+            #expect(assembly.begin(id, response, bytes: 1000))
+        }
         #expect(!assembly.begin(3, response, bytes: 1))
         assembly.cancel(1)
         #expect(assembly.begin(4, request, bytes: 1000))
@@ -112,9 +131,13 @@ private final class Bench {
     @Test func emptyChunksAddNothing() throws {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request, bytes: 2))
-        for _ in 0..<1000 { #expect(try assembly.add([], 1) == nil) }
+        for _ in 0..<1000 {
+            #expect(try assembly.add([], 1) == nil)
+        }
         #expect(try assembly.add([7], 1) == nil)
-        for _ in 0..<1000 { #expect(try assembly.add([], 1) == nil) }
+        for _ in 0..<1000 {
+            #expect(try assembly.add([], 1) == nil)
+        }
         #expect(try assembly.add([8], 1)?.value == ByteBuffer(bytes: [7, 8]))
     }
 
@@ -123,8 +146,12 @@ private final class Bench {
         var limits = limits
         limits.assembliesMax = 2
         let assembly = Bench(limits)
-        for id in 1...20 as ClosedRange<UInt64> { #expect(assembly.begin(id, response, bytes: 1)) }
-        for id in 1...2 as ClosedRange<UInt64> { #expect(assembly.begin(id, request, bytes: 1000)) }
+        for id in 1...20 as ClosedRange<UInt64> {
+            #expect(assembly.begin(id, response, bytes: 1))
+        }
+        for id in 1...2 as ClosedRange<UInt64> {
+            #expect(assembly.begin(id, request, bytes: 1000))
+        }
         #expect(!assembly.begin(3, request, bytes: 1000))
         let value = [UInt8](repeating: 5, count: 1000)
         for id in 3...50 as ClosedRange<UInt64> {
@@ -140,7 +167,9 @@ private final class Bench {
         let assembly = Bench(limits)
         #expect(assembly.begin(1, request(.apply), bytes: 1) && assembly.begin(2, response, bytes: 1))
         #expect(assembly.begin(3, request, bytes: 1) && assembly.begin(4, request, bytes: 1))
-        for id in 1...3 as ClosedRange<UInt64> { assembly.cancel(id) }
+        for id in 1...3 as ClosedRange<UInt64> {
+            assembly.cancel(id)
+        }
         #expect(try assembly.add([9], 1) != nil)
         #expect(try assembly.add([9], 2, isResponse: true) != nil)
         #expect(try assembly.add([9], 3) == nil)
@@ -180,13 +209,17 @@ private final class Bench {
         var random = SeededRandom(seed: seed)
         let assembly = Bench(limits)
         for step in 0..<500 {
-            let id = random.next() % 6, isResponse = random.next() % 2 == 0
+            let id = random.next() % 6
+            let isResponse = random.next() % 2 == 0
             switch random.next() % 4 {
             case 0:
                 _ = assembly.begin(id, isResponse ? response : request, bytes: random.next() % 1200, now: Int64(step))
-            case 1: assembly.cancel(id)
-            case 2 where random.next() % 8 == 0: assembly.expire(now: Int64(step) + Int64(random.next() % 20_000_000_000))
-            default: _ = try? assembly.add([UInt8](repeating: 0, count: Int(random.next() % 400)), id, isResponse: isResponse)
+            case 1:
+                assembly.cancel(id)
+            case 2 where random.next() % 8 == 0:
+                assembly.expire(now: Int64(step) + Int64(random.next() % 20_000_000_000))
+            default:
+                _ = try? assembly.add([UInt8](repeating: 0, count: Int(random.next() % 400)), id, isResponse: isResponse)
             }
         }
         assembly.expire(now: .max)

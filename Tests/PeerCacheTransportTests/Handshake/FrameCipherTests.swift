@@ -12,9 +12,16 @@ import PeerCacheTestTraits
     private static func result(from number: UInt64) -> HandshakeResult {
         let keys = FrameKeys(
             dialerToListener: SecretBytes(0..<32 as Range<UInt8>),
-            listenerToDialer: SecretBytes(32..<64 as Range<UInt8>), cluster: "shop")
+            listenerToDialer: SecretBytes(32..<64 as Range<UInt8>),
+            cluster: "shop"
+        )
         return HandshakeResult(
-            peer: Fixture.listenerID, role: .peer, version: 1, frameKeys: keys, firstFrame: number)
+            peer: Fixture.listenerID,
+            role: .peer,
+            version: 1,
+            frameKeys: keys,
+            firstFrame: number
+        )
     }
 
     private func ends(
@@ -40,7 +47,8 @@ import PeerCacheTestTraits
             (false, 65_535, "00000020479006477c6d2fcf67c9f973295b9de3aee826644628083c381bfb3200617390"),
             (false, 65_536, "000000202a2d329106e86dc4082a6de8bb54a1ba8eb00fb4a618239e3140bcb69f467f0f"),
             (false, 200_000, "0000002052c3a7d6a7e5d71b15ce34e3115e0eec8b32d1740b86279eacf7fe9f7d0cb94f"),
-        ] as [(Bool, UInt64, String)])
+        ] as [(Bool, UInt64, String)]
+    )
     func encryptedFramesMatchTestVectors(isDialer: Bool, number: UInt64, expected: String) throws {
         let ends = try ends(from: number)
         let sealed = seal("payload", isDialer ? ends.dialer.sealer : ends.listener.sealer)
@@ -53,14 +61,20 @@ import PeerCacheTestTraits
 
     @Test func onlyNextUnmodifiedFrameIsAccepted() throws {
         let ends = try ends()
-        let frames = (0..<3).map { seal("frame \($0)", ends.dialer.sealer) }, own = seal("own", ends.listener.sealer)
+        let frames = (0..<3).map { seal("frame \($0)", ends.dialer.sealer) }
+        let own = seal("own", ends.listener.sealer)
         func opened(_ frames: [[UInt8]]) -> Int {
-            var splitter = FrameSplitter(ends.listener.opener), count = 0
+            var splitter = FrameSplitter(ends.listener.opener)
+            var count = 0
             splitter.push(ByteBuffer(bytes: frames.flatMap { $0 }))
             do throws(WireError) {
-                while try splitter.next() != nil { count += 1 }
+                while try splitter.next() != nil {
+                    count += 1
+                }
                 return splitter.pendingBytes == 0 ? count : -1
-            } catch { return error == .notAuthentic ? -1 - count : .min }
+            } catch {
+                return error == .notAuthentic ? -1 - count : .min
+            }
         }
         #expect(opened(frames) == 3)
         #expect(opened([frames[1]]) == -1, "the first frame is lost")
@@ -95,7 +109,8 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [9, WireLimits.frameBytesMax]) func shortestAndLongestFramesAreAccepted(count: Int) throws {
-        let ends = try ends(), payload = [UInt8](repeating: 7, count: count)
+        let ends = try ends()
+        let payload = [UInt8](repeating: 7, count: count)
         var splitter = FrameSplitter(ends.listener.opener)
         splitter.push(ends.dialer.sealer.number(ByteBuffer(bytes: SampleFrame.framed(payload))).sealed())
         let opened = try splitter.next()
@@ -104,13 +119,17 @@ import PeerCacheTestTraits
 
     /// Neither side allocates an extra buffer per frame for encryption.
     @Test func framesAreEncryptedInPlaceAndDecryptedIntoOneBuffer() throws {
-        func address(_ buffer: borrowing ByteBuffer) -> UnsafeRawPointer? { buffer.withUnsafeReadableBytes { $0.baseAddress } }
+        func address(_ buffer: borrowing ByteBuffer) -> UnsafeRawPointer? {
+            buffer.withUnsafeReadableBytes { $0.baseAddress }
+        }
         let ends = try ends()
-        var splitter = FrameSplitter(ends.listener.opener), payloads: [UnsafeRawPointer?] = []
+        var splitter = FrameSplitter(ends.listener.opener)
+        var payloads: [UnsafeRawPointer?] = []
         for _ in 0..<3 {
             var frame = ByteBufferAllocator().buffer(capacity: 64)
             frame.writeBytes(SampleFrame.framed([UInt8](repeating: 7, count: 9)))
-            let plain = address(frame), sealed = ends.dialer.sealer.number(consume frame).sealed()
+            let plain = address(frame)
+            let sealed = ends.dialer.sealer.number(consume frame).sealed()
             #expect(address(sealed) == plain)
             splitter.push(sealed)
             payloads.append(try splitter.next().flatMap { address($0) })
@@ -125,13 +144,16 @@ import PeerCacheTestTraits
 
     /// Frames are numbered in order but can be encrypted in any order, even across a key rotation.
     @Test func manyThreadsShareOneCounter() async throws {
-        let ends = try ends(from: 65_000), blocks = Blocks()
+        let ends = try ends(from: 65_000)
+        let blocks = Blocks()
         await withTaskGroup(of: Void.self) { group in
             for thread in 0..<8 as Range<UInt8> {
                 group.addTask {
                     for round in 0..<50 {
                         var frames = ByteBuffer()
-                        for _ in 0...round % 5 { frames.writeBytes(SampleFrame.framed([UInt8](repeating: thread, count: 9))) }
+                        for _ in 0...round % 5 {
+                            frames.writeBytes(SampleFrame.framed([UInt8](repeating: thread, count: 9)))
+                        }
                         let block = blocks.all.withLock { all in
                             let block = ends.dialer.sealer.number(frames)
                             all.append(block)
@@ -142,11 +164,17 @@ import PeerCacheTestTraits
                 }
             }
         }
-        let all = 8 * 50 * 3, next = ends.dialer.sealer.number
+        let all = 8 * 50 * 3
+        let next = ends.dialer.sealer.number
         #expect(next == 65_000 + UInt64(all))
-        var splitter = FrameSplitter(ends.listener.opener), count = 0
-        for block in blocks.all.withLock({ $0 }) { splitter.push(block.sealed()) }
-        while try splitter.next() != nil { count += 1 }
+        var splitter = FrameSplitter(ends.listener.opener)
+        var count = 0
+        for block in blocks.all.withLock({ $0 }) {
+            splitter.push(block.sealed())
+        }
+        while try splitter.next() != nil {
+            count += 1
+        }
         #expect(count == all)
     }
 }

@@ -16,20 +16,31 @@ import PeerCacheTestTraits
     @Test(arguments: [UInt64(1)])
     func randomOrTruncatedHandshakesNeverReachDecoder(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        var decoderCalls = 0, dialerAccepted = 0, answers = 0
+        var decoderCalls = 0
+        var dialerAccepted = 0
+        var answers = 0
         let valid = Fixture.dialer(seed: 3).hello
         for round in 0..<Self.rounds {
-            var dialer = Fixture.dialer(seed: 4), listener = Fixture.listener(seed: 5)
+            var dialer = Fixture.dialer(seed: 4)
+            var listener = Fixture.listener(seed: 5)
             // One round in 32 uses a valid hello, so that the test also reaches the finish message. The other rounds use a damaged hello.
             let hello = round % 32 == 0 ? valid : Self.damaged(valid, &random)
             if let answer = listener.answer(to: hello) {
                 answers += 1
                 let finish = Self.bytes(random.next() % 2 == 0 ? 32 : Int(random.next() % 40), &random)
-                if (try? listener.handle(finish: finish)) != nil { decoderCalls += 1 }
-                if round % 64 == 0, dialer.errorOfAnswer(Self.damaged(answer, &random)) == nil { dialerAccepted += 1 }
+                if (try? listener.handle(finish: finish)) != nil {
+                    decoderCalls += 1
+                }
+                if round % 64 == 0, dialer.errorOfAnswer(Self.damaged(answer, &random)) == nil {
+                    dialerAccepted += 1
+                }
             } else {
-                if (try? listener.handle(finish: Self.bytes(32, &random))) != nil { decoderCalls += 1 }
-                if dialer.errorOfAnswer(Self.damaged(hello, &random)) == nil { dialerAccepted += 1 }
+                if (try? listener.handle(finish: Self.bytes(32, &random))) != nil {
+                    decoderCalls += 1
+                }
+                if dialer.errorOfAnswer(Self.damaged(hello, &random)) == nil {
+                    dialerAccepted += 1
+                }
             }
         }
         #expect(decoderCalls == 0 && dialerAccepted == 0, "seed \(seed)")
@@ -45,10 +56,14 @@ import PeerCacheTestTraits
     private static func damaged(_ good: [UInt8], _ random: inout SeededRandom) -> [UInt8] {
         let cut = Int(random.next() % UInt64(max(1, good.count)))
         switch random.next() % 4 {
-        case 0: return bytes(128, &random)
-        case 1: return Array(good.prefix(cut))
-        case 2: return good + bytes(1 + cut, &random)
-        default: return good.prefix(cut) + [~(good.dropFirst(cut).first ?? 0)] + bytes(max(0, 127 - cut), &random)
+        case 0:
+            return bytes(128, &random)
+        case 1:
+            return Array(good.prefix(cut))
+        case 2:
+            return good + bytes(1 + cut, &random)
+        default:
+            return good.prefix(cut) + [~(good.dropFirst(cut).first ?? 0)] + bytes(max(0, 127 - cut), &random)
         }
     }
 
@@ -90,14 +105,19 @@ import PeerCacheTestTraits
         let answer = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { _ in other.answer })
         #expect(answer.failedOnBothSides && answer.dialerError == .wrongProof)
         let proof = Exchange(
-            Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { $0.replacing(96..<128, with: other.answer[96...]) })
+            Fixture.dialer(seed: 21),
+            Fixture.listener(seed: 22),
+            changeAnswer: { $0.replacing(96..<128, with: other.answer[96...]) }
+        )
         #expect(proof.failedOnBothSides && proof.dialerError == .wrongProof)
         let finish = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeFinish: { _ in other.finish })
         #expect(finish.listenerError == .wrongProof)
         // An attacker who relays a peer's answer cannot change the ID in it.
         let redirected = Exchange(
-            Fixture.dialer(seed: 21), Fixture.listener(seed: 22),
-            changeAnswer: { $0.replacing(80..<96, with: [UInt8](repeating: 7, count: 16)) })
+            Fixture.dialer(seed: 21),
+            Fixture.listener(seed: 22),
+            changeAnswer: { $0.replacing(80..<96, with: [UInt8](repeating: 7, count: 16)) }
+        )
         #expect(redirected.failedOnBothSides)
     }
 
@@ -106,7 +126,11 @@ import PeerCacheTestTraits
         let version = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: versions)
         #expect(version.failedOnBothSides && version.dialerError == .wrongProof)
         let both = Exchange(
-            Fixture.dialer(), Fixture.listener(), changeHello: versions, changeAnswer: { $0.replacing(1..<3, with: [0, 3]) })
+            Fixture.dialer(),
+            Fixture.listener(),
+            changeHello: versions,
+            changeAnswer: { $0.replacing(1..<3, with: [0, 3]) }
+        )
         #expect(both.failedOnBothSides)
     }
 
@@ -124,7 +148,9 @@ import PeerCacheTestTraits
             0x8E, 0x86, 0xD8, 0x22, 0x4E, 0xDD, 0xD0, 0x9F, 0x11, 0x57,
         ]
         let zero = [UInt8](repeating: 0, count: 32)
-        func nearPrime(_ low: UInt8) -> [UInt8] { [low] + [UInt8](repeating: 0xFF, count: 30) + [0x7F] }
+        func nearPrime(_ low: UInt8) -> [UInt8] {
+            [low] + [UInt8](repeating: 0xFF, count: 30) + [0x7F]
+        }
         let points = [zero, zero.replacing(0..<1, with: [1]), eight, otherEight, nearPrime(0xEC), nearPrime(0xED), nearPrime(0xEE)]
         return points + points.map { $0.flipping(bit: 255) }  // X25519 ignores the top bit.
     }()
@@ -166,7 +192,10 @@ import PeerCacheTestTraits
         let tampered = Exchange(Fixture.dialer(), Fixture.listener(own), changeFinish: { $0.flipping(bit: 1) })
         #expect(tampered.listenerError == .wrongProof)
         let impostor = Exchange(
-            Fixture.dialer(), Fixture.listener(), changeAnswer: { $0.replacing(80..<96, with: Fixture.dialer().hello[96..<112]) })
+            Fixture.dialer(),
+            Fixture.listener(),
+            changeAnswer: { $0.replacing(80..<96, with: Fixture.dialer().hello[96..<112]) }
+        )
         #expect(impostor.failedOnBothSides && impostor.dialerError == .wrongProof)
     }
 }

@@ -5,28 +5,50 @@ import Synchronization
 
 /// Creates configurations, dialers and listeners for the handshake tests.
 enum Fixture {
-    static let dialerID = PeerID(high: 0xD1, low: 0xD2), listenerID = PeerID(high: 0xE1, low: 0xE2)
-    static let oldSecret = secret("an old secret of 32 random bytes"), newSecret = secret("a new secret with 32 random bytes")
+    static let dialerID = PeerID(high: 0xD1, low: 0xD2)
+    static let listenerID = PeerID(high: 0xE1, low: 0xE2)
+    static let oldSecret = secret("an old secret of 32 random bytes")
+    static let newSecret = secret("a new secret with 32 random bytes")
 
     /// Stands for a cipher that a future version might add.
     static let later = FrameCiphers(rawValue: 2)
 
     static func secret(_ text: String) -> ClusterSecret {
-        do { return try ClusterSecret(text) } catch { fatalError("\(error)") }
+        do {
+            return try ClusterSecret(text)
+        } catch {
+            fatalError("\(error)")
+        }
     }
 
     static func ring(_ current: ClusterSecret, accepting: [ClusterSecret] = []) -> HandshakeSecurity {
-        do { return .sharedSecret(try KeyRing(current: current, accepting: accepting)) } catch { fatalError("\(error)") }
+        do {
+            return .sharedSecret(try KeyRing(current: current, accepting: accepting))
+        } catch {
+            fatalError("\(error)")
+        }
     }
 
     static func configuration(
-        _ me: PeerID, _ security: HandshakeSecurity = ring(oldSecret), cluster: String = "shop", role: PeerRole = .peer,
-        versions: ClosedRange<UInt16> = 1...3, ciphers: FrameCiphers = [.aes256GCM, later]
+        _ me: PeerID,
+        _ security: HandshakeSecurity = ring(oldSecret),
+        cluster: String = "shop",
+        role: PeerRole = .peer,
+        versions: ClosedRange<UInt16> = 1...3,
+        ciphers: FrameCiphers = [.aes256GCM, later]
     ) -> HandshakeConfiguration {
         do {
             return try HandshakeConfiguration(
-                cluster: cluster, security: security, me: me, role: role, versions: versions, ciphers: ciphers)
-        } catch { fatalError("\(error)") }
+                cluster: cluster,
+                security: security,
+                me: me,
+                role: role,
+                versions: versions,
+                ciphers: ciphers
+            )
+        } catch {
+            fatalError("\(error)")
+        }
     }
 
     static func entropy(seed: UInt64) -> HandshakeEntropy.Source {
@@ -37,8 +59,12 @@ enum Fixture {
     }
 
     static func dialer(
-        _ configuration: HandshakeConfiguration = configuration(dialerID), expecting: PeerID? = listenerID, seed: UInt64 = 1
-    ) -> DialerHandshake { DialerHandshake(configuration, expecting: expecting, entropy: entropy(seed: seed)) }
+        _ configuration: HandshakeConfiguration = configuration(dialerID),
+        expecting: PeerID? = listenerID,
+        seed: UInt64 = 1
+    ) -> DialerHandshake {
+        DialerHandshake(configuration, expecting: expecting, entropy: entropy(seed: seed))
+    }
 
     static func listener(_ configuration: HandshakeConfiguration = configuration(listenerID), seed: UInt64 = 2) -> ListenerHandshake {
         ListenerHandshake(configuration, entropy: entropy(seed: seed))
@@ -47,9 +73,13 @@ enum Fixture {
 
 /// Runs a handshake between two peers in memory, and records the messages and the results or the first failure.
 struct Exchange {
-    var hello: [UInt8] = [], answer: [UInt8] = [], finish: [UInt8] = []
-    var dialerResult: HandshakeResult?, listenerResult: HandshakeResult?
-    var dialerError: HandshakeError?, listenerError: HandshakeError?
+    var hello: [UInt8] = []
+    var answer: [UInt8] = []
+    var finish: [UInt8] = []
+    var dialerResult: HandshakeResult?
+    var listenerResult: HandshakeResult?
+    var dialerError: HandshakeError?
+    var listenerError: HandshakeError?
     var refusal: HandshakeRefusal?
 
     /// Whether neither side accepted the other.
@@ -57,14 +87,21 @@ struct Exchange {
 
     /// Runs the handshake. The closures act as an attacker on the network who can modify each message.
     init(
-        _ dialer: DialerHandshake, _ listener: ListenerHandshake, changeHello: ([UInt8]) -> [UInt8] = { $0 },
-        changeAnswer: ([UInt8]) -> [UInt8] = { $0 }, changeFinish: ([UInt8]) -> [UInt8] = { $0 }
+        _ dialer: DialerHandshake,
+        _ listener: ListenerHandshake,
+        changeHello: ([UInt8]) -> [UInt8] = { $0 },
+        changeAnswer: ([UInt8]) -> [UInt8] = { $0 },
+        changeFinish: ([UInt8]) -> [UInt8] = { $0 }
     ) {
-        var dialer = dialer, listener = listener
+        var dialer = dialer
+        var listener = listener
         hello = dialer.hello
         switch listener.handle(hello: changeHello(hello)) {
-        case .answer(let bytes): answer = bytes
-        case .refuse(let bytes, let reason): (answer, refusal) = (bytes, reason)
+        case .answer(let bytes):
+            answer = bytes
+        case .refuse(let bytes, let reason):
+            answer = bytes
+            refusal = reason
         case .close(let error):
             listenerError = error
             return
@@ -95,7 +132,9 @@ extension ListenerHandshake {
         do throws(HandshakeError) {
             _ = try handle(finish: bytes)
             return nil
-        } catch { return error }
+        } catch {
+            return error
+        }
     }
 }
 
@@ -104,7 +143,9 @@ extension DialerHandshake {
         do throws(HandshakeError) {
             _ = try handle(answer: bytes)
             return nil
-        } catch { return error }
+        } catch {
+            return error
+        }
     }
 }
 
@@ -130,6 +171,7 @@ extension [UInt8] {
 final class EntropyCounter: Sendable {
     private let requests = Atomic<Int>(0)
     var count: Int { requests.load(ordering: .relaxed) }
+
     var source: HandshakeEntropy.Source {
         { withKey in
             self.requests.add(1, ordering: .relaxed)

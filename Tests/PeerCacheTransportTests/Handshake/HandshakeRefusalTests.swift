@@ -6,7 +6,9 @@ import PeerCacheTestTraits
 /// Tests rejected handshakes, secrets and their rotation (handshake.md, "Handshake").
 @Suite(.parallel) struct HandshakeRefusalTests {
     struct Case: Sendable, CustomTestStringConvertible {
-        var name: String, dialer: HandshakeConfiguration, refusal: HandshakeRefusal
+        var name: String
+        var dialer: HandshakeConfiguration
+        var refusal: HandshakeRefusal
         var testDescription: String { name }
     }
 
@@ -41,22 +43,26 @@ import PeerCacheTestTraits
     }
 
     @Test func secretAndInsecureNeverAcceptEachOther() {
-        let secret = Fixture.configuration(Fixture.dialerID), open = Fixture.configuration(Fixture.listenerID, .insecure)
+        let secret = Fixture.configuration(Fixture.dialerID)
+        let open = Fixture.configuration(Fixture.listenerID, .insecure)
         let dialsOpen = Exchange(Fixture.dialer(secret), Fixture.listener(open))
         #expect(dialsOpen.failedOnBothSides && dialsOpen.refusal == .secret)
         // The handshake still fails if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
         let secretIDs = Array(Fixture.dialer(secret).hello[16..<32])
         let openIDs = Array(Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)).hello[16..<32])
         let downgraded = Exchange(
-            Fixture.dialer(secret), Fixture.listener(open),
+            Fixture.dialer(secret),
+            Fixture.listener(open),
             changeHello: { $0.replacing(16..<32, with: openIDs).replacing(64..<96, with: [UInt8](repeating: 0, count: 32)) },
-            changeAnswer: { $0.replacing(8..<16, with: secretIDs[..<8]).replacing(3..<4, with: [1]) })
+            changeAnswer: { $0.replacing(8..<16, with: secretIDs[..<8]).replacing(3..<4, with: [1]) }
+        )
         #expect(downgraded.failedOnBothSides && downgraded.dialerError == .lowOrderPoint)
         let upgraded = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID)),
             changeHello: { $0.replacing(16..<32, with: secretIDs).replacing(13..<14, with: [1]) },
-            changeAnswer: { $0.replacing(8..<16, with: openIDs[..<8]) })
+            changeAnswer: { $0.replacing(8..<16, with: openIDs[..<8]) }
+        )
         #expect(upgraded.failedOnBothSides && upgraded.listenerError == .lowOrderPoint)
     }
 
@@ -75,7 +81,8 @@ import PeerCacheTestTraits
     }
 
     @Test func peersStayCompatibleDuringSecretRotation() {
-        let old = Fixture.oldSecret, new = Fixture.newSecret
+        let old = Fixture.oldSecret
+        let new = Fixture.newSecret
         let steps = [
             Fixture.ring(old), Fixture.ring(old, accepting: [new]), Fixture.ring(new, accepting: [old]), Fixture.ring(new),
         ]
@@ -83,13 +90,15 @@ import PeerCacheTestTraits
             for (dialer, listener) in [(earlier, later), (later, earlier), (later, later)] {
                 let exchange = Exchange(
                     Fixture.dialer(Fixture.configuration(Fixture.dialerID, dialer)),
-                    Fixture.listener(Fixture.configuration(Fixture.listenerID, listener)))
+                    Fixture.listener(Fixture.configuration(Fixture.listenerID, listener))
+                )
                 #expect(exchange.dialerResult != nil && exchange.listenerResult != nil)
             }
         }
         let skipped = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, steps[3])),
-            Fixture.listener(Fixture.configuration(Fixture.listenerID, steps[0])))
+            Fixture.listener(Fixture.configuration(Fixture.listenerID, steps[0]))
+        )
         #expect(skipped.refusal == .secret)
     }
 
@@ -123,7 +132,9 @@ import PeerCacheTestTraits
         }
     }
 
-    private func hash(_ key: String, _ secret: HashSecret) -> UInt64 { Array(key.utf8).withUnsafeBytes { secret.hash($0) } }
+    private func hash(_ key: String, _ secret: HashSecret) -> UInt64 {
+        Array(key.utf8).withUnsafeBytes { secret.hash($0) }
+    }
 
     @Test func shortSecretsAndInvalidSettingsThrow() {
         let error = #expect(throws: SecurityConfigurationError.self) { try ClusterSecret("fifteen letters") }
@@ -141,7 +152,8 @@ import PeerCacheTestTraits
     }
 
     @Test func descriptionsNeverContainSecrets() throws {
-        let text = "an old secret of 32 random bytes", listing = Array(text.utf8).map(String.init).joined(separator: ", ").prefix(40)
+        let text = "an old secret of 32 random bytes"
+        let listing = Array(text.utf8).map(String.init).joined(separator: ", ").prefix(40)
         var listener = Fixture.listener()
         _ = listener.answer(to: Fixture.dialer().hello)
         let exchange = Exchange(Fixture.dialer(), Fixture.listener())

@@ -8,13 +8,17 @@ import PeerCacheTestTraits
     @Test func bothSidesAgree() throws {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, role: .observer, versions: 2...7)),
-            Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: 1...5)))
-        let dialer = try #require(exchange.dialerResult), listener = try #require(exchange.listenerResult)
+            Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: 1...5))
+        )
+        let dialer = try #require(exchange.dialerResult)
+        let listener = try #require(exchange.listenerResult)
         #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
         #expect(dialer.role == .peer && listener.role == .observer)
         #expect(dialer.version == 5 && listener.version == 5)
-        let dialerKeys = try #require(dialer.frameKeys), listenerKeys = try #require(listener.frameKeys)
-        let forward = dialerKeys.dialerToListener.testBytes, back = dialerKeys.listenerToDialer.testBytes
+        let dialerKeys = try #require(dialer.frameKeys)
+        let listenerKeys = try #require(listener.frameKeys)
+        let forward = dialerKeys.dialerToListener.testBytes
+        let back = dialerKeys.listenerToDialer.testBytes
         #expect(forward == listenerKeys.dialerToListener.testBytes && back == listenerKeys.listenerToDialer.testBytes)
         #expect(forward != back && forward.count == 32)
         #expect(exchange.hello.count == HandshakeSize.hello && exchange.answer.count == HandshakeSize.answer)
@@ -23,7 +27,8 @@ import PeerCacheTestTraits
 
     @Test func systemEntropyProducesFreshNoncesAndKeys() {
         let configuration = Fixture.configuration(Fixture.dialerID)
-        let first = DialerHandshake(configuration, expecting: nil).hello, second = DialerHandshake(configuration, expecting: nil).hello
+        let first = DialerHandshake(configuration, expecting: nil).hello
+        let second = DialerHandshake(configuration, expecting: nil).hello
         #expect(first[..<32] == second[..<32])
         #expect(first[32..<64] != second[32..<64] && first[64..<96] != second[64..<96])
         let listener = ListenerHandshake(Fixture.configuration(Fixture.listenerID))
@@ -32,7 +37,8 @@ import PeerCacheTestTraits
 
     @Test func unexpectedPeerAtAddressIsAuthenticated() throws {
         let exchange = Exchange(Fixture.dialer(expecting: PeerID(high: 7, low: 7)), Fixture.listener())
-        let dialer = try #require(exchange.dialerResult), listener = try #require(exchange.listenerResult)
+        let dialer = try #require(exchange.dialerResult)
+        let listener = try #require(exchange.listenerResult)
         #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
     }
 
@@ -40,11 +46,13 @@ import PeerCacheTestTraits
         arguments: [
             (1...1, 1...1, 1), (1...2, 2...3, 2), (1...9, 3...5, 5), (3...5, 1...9, 5), (0...UInt16.max, 4...4, 4), (1...1, 2...2, nil),
             (5...6, 1...4, nil),
-        ] as [(ClosedRange<UInt16>, ClosedRange<UInt16>, UInt16?)])
+        ] as [(ClosedRange<UInt16>, ClosedRange<UInt16>, UInt16?)]
+    )
     func highestCommonVersionIsUsed(dialer: ClosedRange<UInt16>, listener: ClosedRange<UInt16>, expected: UInt16?) {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, versions: dialer)),
-            Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: listener)))
+            Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: listener))
+        )
         #expect(exchange.dialerResult?.version == expected && exchange.listenerResult?.version == expected)
         #expect(exchange.refusal == (expected == nil ? .version : nil))
     }
@@ -52,15 +60,18 @@ import PeerCacheTestTraits
     @Test func insecureHandshakeHasNoMACsOrKeys() throws {
         let exchange = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
-            Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure)))
-        let dialer = try #require(exchange.dialerResult), listener = try #require(exchange.listenerResult)
+            Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure))
+        )
+        let dialer = try #require(exchange.dialerResult)
+        let listener = try #require(exchange.listenerResult)
         #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
         #expect(dialer.frameKeys == nil && listener.frameKeys == nil)
         #expect(exchange.finish == [UInt8](repeating: 0, count: 32))
         #expect(exchange.hello[64..<96].allSatisfy { $0 == 0 } && exchange.answer[96...].allSatisfy { $0 == 0 })
         let otherCluster = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure, cluster: "shop2")),
-            Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure)))
+            Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure))
+        )
         #expect(otherCluster.refusal == .cluster)
     }
 
@@ -79,7 +90,8 @@ import PeerCacheTestTraits
     }
 
     @Test func earlyOrRepeatedMessagesAreOutOfOrder() {
-        var dialer = Fixture.dialer(), listener = Fixture.listener()
+        var dialer = Fixture.dialer()
+        var listener = Fixture.listener()
         let tooEarly = listener.errorOfFinish([UInt8](repeating: 0, count: 32))
         #expect(tooEarly == .outOfOrder)
         #expect(listener.answer(to: dialer.hello) == nil)  // The early finish has ended the handshake.
@@ -88,7 +100,8 @@ import PeerCacheTestTraits
         let second = listener.handle(hello: dialer.hello)
         #expect(second == .close(.outOfOrder))
         let finish = (try? dialer.handle(answer: answer))?.finish ?? []
-        let afterwards = listener.errorOfFinish(finish), again = dialer.errorOfAnswer(answer)
+        let afterwards = listener.errorOfFinish(finish)
+        let again = dialer.errorOfAnswer(answer)
         #expect(afterwards == .outOfOrder && again == .outOfOrder)
     }
 }

@@ -10,7 +10,8 @@ import Testing
     @Test func ipAddressesBypassResolver() async throws {
         peercache_test_hold_resolver(true)
         defer { peercache_test_hold_resolver(false) }
-        let first = try await TransportFixture(PeerID(high: 1, low: 1)), listener = try RawListener()
+        let first = try await TransportFixture(PeerID(high: 1, low: 1))
+        let listener = try RawListener()
         listener.stop()
         let seeds = [first.address, listener.address]
         let second = try await TransportFixture(PeerID(high: 2, low: 2)) { $0.discovery = { seeds } }

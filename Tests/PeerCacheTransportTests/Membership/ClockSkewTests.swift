@@ -14,7 +14,8 @@ import Testing
 
     /// If both peers have just started, the clock that is behind moves forward, regardless of which peer dials.
     @Test(arguments: [true, false]) func newPeersAgreeOnLaterClock(isDialledByTheOneAhead: Bool) async throws {
-        let right = ClusterClock(), wrong = ClusterClock(wall: Self.ahead)
+        let right = ClusterClock()
+        let wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? right : wrong)
         let seed = listener.address
         let dialer = try await TransportFixture(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : right) {
@@ -23,20 +24,31 @@ import Testing
         _ = try await dialer.connection(to: PeerID(high: 1, low: 1))
         _ = try await listener.connection(to: PeerID(high: 2, low: 2))
         #expect(right.reading() >> 16 > ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
-        #expect(!(dialer.events + listener.events).contains { if case .clockSkew = $0 { true } else { false } })
+        #expect(
+            !(dialer.events + listener.events).contains {
+                if case .clockSkew = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        )
         await dialer.stop()
         await listener.stop()
     }
 
     /// If a new peer's clock is ahead, the new peer must restart and adopt the established peer's time.
     @Test(arguments: [true, false]) func newPeerDoesNotMoveEstablishedClock(isDialledByTheOneAhead: Bool) async throws {
-        let running = ClusterClock(ageMilliseconds: 3_600_000), wrong = ClusterClock(wall: Self.ahead)
+        let running = ClusterClock(ageMilliseconds: 3_600_000)
+        let wrong = ClusterClock(wall: Self.ahead)
         let listener = try await TransportFixture(PeerID(high: 1, low: 1), clock: isDialledByTheOneAhead ? running : wrong)
         let seed = listener.address
         let dialer = try await TransportFixture(PeerID(high: 2, low: 2), clock: isDialledByTheOneAhead ? wrong : running) {
             $0.discovery = { [seed] }
         }
-        for await _ in (isDialledByTheOneAhead ? dialer : listener).transport.clockResets { break }
+        for await _ in (isDialledByTheOneAhead ? dialer : listener).transport.clockResets {
+            break
+        }
         #expect(!running.adoptClusterTime())
         #expect(wrong.adoptClusterTime())
         #expect(wrong.reading() >> 16 < ClusterClock.wallMilliseconds + Self.aheadMilliseconds / 2)
@@ -46,7 +58,8 @@ import Testing
     }
 
     @Test func nextReadingNeverExceedsItsLimit() {
-        let clock = ClusterClock(), now = clock.reading() >> 16
+        let clock = ClusterClock()
+        let now = clock.reading() >> 16
         #expect(clock.nextReading(above: 0, until: now - 1) == nil)
         #expect(clock.nextReading(above: 0, until: now + 60_000) != nil)
         // Both the hybrid clock and the `above` argument can be ahead of the wall clock.
@@ -63,8 +76,27 @@ import Testing
         try await run { bench in
             let behind = try bench.introduction(of: Self.id, hlc: (ClusterClock.wallMilliseconds - Self.aheadMilliseconds) << 16)
             #expect(try await goodbyes(to: behind, at: bench.port) == [.clockSkew])
-            #expect(!bench.events.contains { if case .joined = $0 { true } else { false } }, "\(bench.events)")
-            #expect(try await eventually { bench.events.contains { if case .clockSkew = $0 { true } else { false } } })
+            #expect(
+                !bench.events.contains {
+                    if case .joined = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                },
+                "\(bench.events)"
+            )
+            #expect(
+                try await eventually {
+                    bench.events.contains {
+                        if case .clockSkew = $0 {
+                            true
+                        } else {
+                            false
+                        }
+                    }
+                }
+            )
         }
     }
 
@@ -85,7 +117,9 @@ import Testing
     /// Runs `body` with a transport that has been up for an hour.
     private func run(_ body: (TransportFixture) async throws -> Void) async throws {
         let bench = try await TransportFixture(clock: ClusterClock(ageMilliseconds: 3_600_000))
-        do { try await body(bench) } catch {
+        do {
+            try await body(bench)
+        } catch {
             await bench.stop()
             throw error
         }
@@ -99,7 +133,9 @@ import Testing
             var goodbyes: [Goodbye] = []
             guard peer.write(script), peer.readAnswer() else { return goodbyes }
             while let messages = peer.read() {
-                for case .goodbye(let goodbye) in messages { goodbyes.append(goodbye) }
+                for case .goodbye(let goodbye) in messages {
+                    goodbyes.append(goodbye)
+                }
             }
             return goodbyes
         }

@@ -16,7 +16,9 @@ import Testing
             $0.discovery = { [seed] }
             $0.gossip.dialTimeout = .milliseconds(200)
         }
-        do { try await body(bench) } catch {
+        do {
+            try await body(bench)
+        } catch {
             listener.stop()
             await bench.stop()
             throw error
@@ -63,7 +65,9 @@ import Testing
         try await dialling(listener.value) { bench in
             async let serving: Void = RawPeer.blocking {
                 guard let peer = listener.value.accept() else { return }
-                if byReset { peer.closeByReset() }
+                if byReset {
+                    peer.closeByReset()
+                }
             }
             let evidence = try await firstEvidence(bench)
             #expect(evidence == .refused)
@@ -91,12 +95,17 @@ import Testing
     @Test(arguments: [true, false]) func closeWithoutGoodbyeIsReportedAsBroken(byReset: Bool) async throws {
         try await TransportFixture.run { bench in
             var peer: RawPeer? = try await bench.peer(id).0
-            if byReset { peer?.closeByReset() } else { peer?.closeBothWays() }
+            if byReset {
+                peer?.closeByReset()
+            } else {
+                peer?.closeBothWays()
+            }
             peer = nil
             // A write may see the reset before a read does. The membership protocol treats both outcomes the same.
             #expect(
                 try await eventually { bench.evidence.contains(.closedByPeer(nil)) || byReset && bench.evidence.contains(.resetByPeer) },
-                "\(bench.evidence)")
+                "\(bench.evidence)"
+            )
         }
     }
 
@@ -122,18 +131,38 @@ import Testing
             try await TransportFixture(PeerID(high: 1, low: 1), configure: configure),
             try await TransportFixture(PeerID(high: 2, low: 2), configure: configure),
         ]
-        for bench in benches { addresses.append(bench.address) }
-        func opened(_ bench: TransportFixture) -> Int { Int(bench.transport.counts.connectionsOpened) }
-        func ended(_ bench: TransportFixture) -> Int { bench.evidence.count { if case .closedByPeer = $0 { true } else { false } } }
+        for bench in benches {
+            addresses.append(bench.address)
+        }
+        func opened(_ bench: TransportFixture) -> Int {
+            Int(bench.transport.counts.connectionsOpened)
+        }
+        func ended(_ bench: TransportFixture) -> Int {
+            bench.evidence.count {
+                if case .closedByPeer = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
+        }
         #expect(
             try await eventually { opened(benches[0]) == opened(benches[1]) && benches.allSatisfy { opened($0) == ended($0) + 1 } },
-            "\(benches.map { ($0.transport.counts, $0.evidence) })")
+            "\(benches.map { ($0.transport.counts, $0.evidence) })"
+        )
         await benches[0].stop()
         #expect(
             try await eventually { benches[1].events.contains(.left(PeerID(high: 1, low: 1))) },
-            "\(benches.map { ($0.events, $0.evidence) })")
+            "\(benches.map { ($0.events, $0.evidence) })"
+        )
         for bench in benches {
-            let isSuspected = bench.events.contains { if case .suspected = $0 { true } else { false } }
+            let isSuspected = bench.events.contains {
+                if case .suspected = $0 {
+                    true
+                } else {
+                    false
+                }
+            }
             #expect(!isSuspected)
             #expect(!bench.evidence.contains(.resetByPeer), "\(bench.evidence)")
         }

@@ -12,8 +12,11 @@ import Testing
         try await TransportFixture.run { bench in
             let (peer, _) = try await bench.peer(PeerID(high: 0xF0, low: 1))
             let dead = Member(
-                MemberRecord(id: TransportFixture.id, address: bench.address), status: .dead, cause: .silent,
-                since: bench.transport.clock.reading())
+                MemberRecord(id: TransportFixture.id, address: bench.address),
+                status: .dead,
+                cause: .silent,
+                since: bench.transport.clock.reading()
+            )
             let accusation = OwnedMessage.gossip(.updates(placement: 0, [MemberUpdate(dead, withRecord: false)]))
             let newcomers = (10_001...12_000).map { number in
                 var record = MemberRecord(id: PeerID(high: UInt64(number), low: UInt64(number)), address: ClosedPorts.first)
@@ -25,7 +28,15 @@ import Testing
             }
             let box = UncheckedBox(peer)
             #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [accusation]) + lists) })
-            let joined = { bench.events.count { if case .joined = $0 { true } else { false } } }
+            let joined = {
+                bench.events.count {
+                    if case .joined = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                }
+            }
             #expect(try await eventually { joined() == 2001 }, "\(joined())")
             let hasRefuted = bench.events.contains(.selfRefuted)
             #expect(hasRefuted)

@@ -26,7 +26,8 @@ import PeerCacheTestTraits
                                 [PeerAddress(host: host, port: port)]
                             }
                         }
-                    })
+                    }
+                )
             }
             let peers = benches
             func isAlone(_ bench: TransportFixture) -> Bool {
@@ -40,11 +41,15 @@ import PeerCacheTestTraits
                 try await eventually {
                     islands += peers.dropFirst().count(where: isAlone)
                     return peers.allSatisfy { $0.transport.view?.members.count == 3 }
-                })
+                }
+            )
             #expect(islands == 0)
-            for bench in benches { await bench.stop() }
+            for bench in benches {
+                await bench.stop()
+            }
         }
     }
+
     /// A developer starts one instance with `.dns("localhost", …)`. The instance dials a discovered address and reaches itself, which
     /// proves that discovery lists the instance. This works even if the instance advertises a different host name.
     @Test(arguments: [nil, "laptop.test"]) func singleLocalPeerStartsAloneImmediately(advertising host: String?) async throws {

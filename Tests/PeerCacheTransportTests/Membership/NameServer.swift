@@ -8,11 +8,14 @@ final class NameServer: ChannelInboundHandler {
 
     private let answer: @Sendable () -> Answer
 
-    private init(_ answer: @escaping @Sendable () -> Answer) { self.answer = answer }
+    private init(_ answer: @escaping @Sendable () -> Answer) {
+        self.answer = answer
+    }
 
     /// Runs a server for the duration of `body`, which receives its port.
     static func run<Result>(
-        answering answer: @escaping @Sendable () -> Answer, _ body: (UInt16) async throws -> Result
+        answering answer: @escaping @Sendable () -> Answer,
+        _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
         let server = try await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { channel in
@@ -36,23 +39,31 @@ final class NameServer: ChannelInboundHandler {
         // Keep the name, type and class of the single question, and drop the EDNS data that follows.
         let bytes = Array(question.data.readableBytesView)
         var end = 0
-        while end < bytes.count, bytes[end] != 0 { end += Int(bytes[end]) + 1 }
+        while end < bytes.count, bytes[end] != 0 {
+            end += Int(bytes[end]) + 1
+        }
         guard end + 5 <= bytes.count else { return }
         let (targets, code) = answer()
         var answer = ByteBuffer()
         answer.writeInteger(id)
         answer.writeInteger(UInt16(0x8180) | UInt16(code))
-        for count in [1, UInt16(targets.count), 0, 0] { answer.writeInteger(count) }
+        for count in [1, UInt16(targets.count), 0, 0] {
+            answer.writeInteger(count)
+        }
         answer.writeBytes(bytes[..<(end + 5)])
         for target in targets {
             var record = ByteBuffer()
-            for number in [UInt16(10), 20, target.port] { record.writeInteger(number) }
+            for number in [UInt16(10), 20, target.port] {
+                record.writeInteger(number)
+            }
             for label in target.name.split(separator: ".") {
                 record.writeInteger(UInt8(label.utf8.count))
                 record.writeString(String(label))
             }
             record.writeInteger(UInt8(0))
-            for number in [UInt16(0xC00C), 33, 1] { answer.writeInteger(number) }
+            for number in [UInt16(0xC00C), 33, 1] {
+                answer.writeInteger(number)
+            }
             answer.writeInteger(UInt32(30))
             answer.writeInteger(UInt16(record.readableBytes))
             answer.writeBuffer(&record)

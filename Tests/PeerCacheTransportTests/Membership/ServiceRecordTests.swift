@@ -9,7 +9,9 @@ import PeerCacheTestTraits
 /// Tests SRV lookups against a name server in this process.
 @Suite(.realTime) struct ServiceRecordTests {
     private func withNameServer<Result>(
-        _ targets: [(port: UInt16, name: String)], code: UInt8 = 0, _ body: (UInt16) async throws -> Result
+        _ targets: [(port: UInt16, name: String)],
+        code: UInt8 = 0,
+        _ body: (UInt16) async throws -> Result
     ) async throws -> Result {
         try await NameServer.run(answering: { (targets, code) }, body)
     }
@@ -31,7 +33,9 @@ import PeerCacheTestTraits
         let error = await #expect(throws: AddressResolutionError.self) {
             try await withNameServer(targets) {
                 try await AddressResolver.services(of: "_cache._tcp.example.org.", serverPort: $0, within: .seconds(3)) { host, port in
-                    if host == "slow" { _ = finished.wait(timeout: .now() + 30) }
+                    if host == "slow" {
+                        _ = finished.wait(timeout: .now() + 30)
+                    }
                     return [PeerAddress(host: "127.0.0.1", port: port)]
                 }
             }
@@ -43,8 +47,13 @@ import PeerCacheTestTraits
 
     /// Discovery is retried even if the previous call never returns and ignores cancellation.
     @Test(arguments: [true, false]) func hangingDiscoveryTimesOutAndIsRetried(isCancellable: Bool) async throws {
-        let lookups = Lock(0), waiting = Lock<[CheckedContinuation<Void, Never>]>([])
-        defer { for continuation in waiting.withLock({ $0 }) { continuation.resume() } }
+        let lookups = Lock(0)
+        let waiting = Lock<[CheckedContinuation<Void, Never>]>([])
+        defer {
+            for continuation in waiting.withLock({ $0 }) {
+                continuation.resume()
+            }
+        }
         let lines = Recorder<String>()
         let bench = try await TransportFixture {
             $0.logger = Logger(label: "test") { _ in LineRecorder(lines: lines) }
@@ -52,7 +61,9 @@ import PeerCacheTestTraits
             $0.gossip.resolveEveryAlone = .milliseconds(100)
             $0.discovery = {
                 lookups.withLock { $0 += 1 }
-                if isCancellable { try await Task.sleep(for: .seconds(1000)) }
+                if isCancellable {
+                    try await Task.sleep(for: .seconds(1000))
+                }
                 await withCheckedContinuation { continuation in waiting.withLock { $0.append(continuation) } }
                 return []
             }
@@ -90,6 +101,8 @@ import PeerCacheTestTraits
             }
         }
         #expect(await failure([])?.isNameUnknown == true)
-        for failing: Set<String> in [["a"], ["b"], ["a", "b"]] { #expect(await failure(failing)?.isNameUnknown == false) }
+        for failing: Set<String> in [["a"], ["b"], ["a", "b"]] {
+            #expect(await failure(failing)?.isNameUnknown == false)
+        }
     }
 }

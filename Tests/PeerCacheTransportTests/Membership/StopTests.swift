@@ -12,12 +12,15 @@ import Testing
     /// A stopping peer must announce its departure before it closes its connections. Otherwise, the other peers would conclude that it had
     /// crashed. The order must hold even if the event loop that runs the membership protocol is busy.
     @Test func stopAnnouncesLeftBeforeClosingConnections() async throws {
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 4), id = PeerID(high: 0xF0, low: 1)
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 4)
+        let id = PeerID(high: 0xF0, low: 1)
         let bench = try await TransportFixture {
             $0.group = group
         } onEvent: { event in
             // Keep the membership protocol's event loop busy while the peer stops.
-            if case .joined = event { usleep(500_000) }
+            if case .joined = event {
+                usleep(500_000)
+            }
         }
         let (peer, _) = try await bench.peer(id)
         let box = UncheckedBox(peer)

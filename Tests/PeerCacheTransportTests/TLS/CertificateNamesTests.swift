@@ -19,7 +19,11 @@ import PeerCacheTestTraits
     @Test(arguments: [
         "", "*", "*.", "a..b", "a.*.internal", "a*.internal", "**.internal", "a b", ".internal", String(repeating: "a", count: 254),
     ])
-    func invalidNamesThrow(name: String) { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([name]) } }
+    func invalidNamesThrow(name: String) {
+        #expect(throws: SecurityConfigurationError.self) { try CertificateNames([name]) }
+    }
 
-    @Test func emptyListThrows() { #expect(throws: SecurityConfigurationError.self) { try CertificateNames([]) } }
+    @Test func emptyListThrows() {
+        #expect(throws: SecurityConfigurationError.self) { try CertificateNames([]) }
+    }
 }

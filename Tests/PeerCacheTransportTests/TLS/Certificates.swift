@@ -4,7 +4,10 @@ import PeerCacheTransport
 
 /// Generates test certificates with the `openssl` command, in a temporary directory that is deleted with this object.
 final class Certificates {
-    struct Failed: Error { let command: [String] }
+    struct Failed: Error {
+        let command: [String]
+    }
+
     static let isPossible = FileManager.default.isExecutableFile(atPath: program)
     private static let program = "/usr/bin/openssl"
     /// Ensures that only one `openssl` process runs at a time. Foundation uses a file descriptor to detect that a child process has exited.
@@ -21,15 +24,19 @@ final class Certificates {
                     "req", "-x509", "-days", "2", "-subj", "/CN=\(root)", "-keyout", path("root-\(root).key"), "-out",
                     path("root-\(root).pem"),
                 ]
-                    + Self.newKey)
+                    + Self.newKey
+            )
         }
     }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit {
+        try? FileManager.default.removeItem(at: folder)
+    }
 
     /// Creates an intermediate CA that is signed by one of the roots.
     func makeAuthority(_ name: String, root: String = "ours") throws {
-        let (key, request) = (path("root-\(name).key"), path("root-\(name).csr"))
+        let key = path("root-\(name).key")
+        let request = path("root-\(name).csr")
         let extensions = ["basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign"]
         try openssl(["req", "-subj", "/CN=\(name)", "-keyout", key, "-out", request] + Self.newKey)
         try sign(request, root: root, extensions: extensions, days: 1, as: path("root-\(name).pem"))
@@ -50,15 +57,23 @@ final class Certificates {
         "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-pkeyopt", "ec_param_enc:named_curve", "-nodes",
     ]
 
-    func path(_ file: String) -> String { folder.appending(path: file).path }
+    func path(_ file: String) -> String {
+        folder.appending(path: file).path
+    }
 
     /// Creates a peer certificate, replacing any existing one with the same file name.
     /// - Parameter days: The validity period. A negative number creates a certificate that has already expired.
     func make(
-        _ file: String, name: String = "a.peers.internal", root: String = "ours", trusting anchor: String = "ours", days: Int = 1,
+        _ file: String,
+        name: String = "a.peers.internal",
+        root: String = "ours",
+        trusting anchor: String = "ours",
+        days: Int = 1,
         accepting names: [String] = ["*.peers.internal"]
     ) throws -> CertificateFiles {
-        let (key, request, certificate) = (path("\(file).key"), path("\(file).csr"), path("\(file).pem"))
+        let key = path("\(file).key")
+        let request = path("\(file).csr")
+        let certificate = path("\(file).pem")
         try openssl(["req", "-subj", "/CN=peer", "-keyout", key, "-out", request] + Self.newKey)
         try sign(request, root: root, extensions: ["subjectAltName=DNS:\(name)"], days: days, as: certificate)
         return CertificateFiles(certificate: certificate, key: key, roots: path("root-\(anchor).pem"), names: names)
@@ -74,6 +89,8 @@ final class Certificates {
             process.waitUntilExit()
             return process.terminationStatus
         }
-        guard status == 0 else { throw Failed(command: arguments) }
+        guard status == 0 else {
+            throw Failed(command: arguments)
+        }
     }
 }

@@ -12,10 +12,13 @@ import PeerCacheTestTraits
 /// Tests peers with certificates on real sockets (handshake.md, "TLS").
 @Suite(.realTime, .timeLimit(.minutes(2)), .enabled(if: Certificates.isPossible)) struct MutualTLSTests {
     /// The dialer has the lower ID, so that its connection survives if both peers dial.
-    private static let dialer = PeerID(high: 0xA0, low: 1), listener = PeerID(high: 0xB0, low: 2)
+    private static let dialer = PeerID(high: 0xA0, low: 1)
+    private static let listener = PeerID(high: 0xB0, low: 2)
     private let certificates: Certificates
 
-    init() throws { certificates = try Certificates() }
+    init() throws {
+        certificates = try Certificates()
+    }
 
     private func tls(_ files: CertificateFiles) throws -> MutualTLS {
         try MutualTLS(files, logger: Logger(label: "tls") { _ in SwiftLogNoOpLogHandler() }, pollingEvery: .milliseconds(20))
@@ -23,17 +26,23 @@ import PeerCacheTestTraits
 
     /// Runs `body` with two transports, one of which dials the other through a relay.
     private func connect(
-        _ configureDialer: (inout TransportConfiguration) -> Void, to configureListener: (inout TransportConfiguration) -> Void,
+        _ configureDialer: (inout TransportConfiguration) -> Void,
+        to configureListener: (inout TransportConfiguration) -> Void,
         _ body: (_ dialer: TransportFixture, _ listener: TransportFixture, Relay) async throws -> Void
     ) async throws {
         let listener = try await TransportFixture(Self.listener, configure: configureListener)
-        let relay = try await Relay(to: listener.port), seed = relay.address
+        let relay = try await Relay(to: listener.port)
+        let seed = relay.address
         let dialer = try await TransportFixture(Self.dialer) { configuration in
             configuration.discovery = { [seed] }
             configuration.gossip.foreignCooldown = .milliseconds(100)
             configureDialer(&configuration)
         }
-        do { try await body(dialer, listener, relay) } catch { Issue.record(error) }
+        do {
+            try await body(dialer, listener, relay)
+        } catch {
+            Issue.record(error)
+        }
         await dialer.stop()
         await listener.stop()
         try await relay.stop()
@@ -42,12 +51,17 @@ import PeerCacheTestTraits
     /// Sends a value. Without TLS, the calling thread may write a small value directly to the socket. Sending a small value therefore also
     /// checks that TLS disables direct writes.
     private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> PeerResponse? {
-        let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000, isLarge = value.count > WireLimits.chunkBytes
+        let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
+        let isLarge = value.count > WireLimits.chunkBytes
         let answer = await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
             value.withUnsafeBytes { bytes in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
-                if isLarge { request.chunkedBytes = UInt64(value.count) } else { request.value = bytes }
+                if isLarge {
+                    request.chunkedBytes = UInt64(value.count)
+                } else {
+                    request.value = bytes
+                }
                 frames.append(request)
             }
         }
@@ -55,11 +69,12 @@ import PeerCacheTestTraits
     }
 
     @Test func allTrafficIsEncrypted() async throws {
-        let one = try tls(certificates.make("one", name: "a.peers.internal")),
-            other = try tls(certificates.make("other", name: "b.peers.internal"))
+        let one = try tls(certificates.make("one", name: "a.peers.internal"))
+        let other = try tls(certificates.make("other", name: "b.peers.internal"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, relay in
             listener.handler.onRequest.withLock { $0 = { id, connection in connection.respond(WireResponse(id: id, status: .ok)) } }
-            let connection = try await dialer.connection(to: Self.listener), marker = "nobody may read this"
+            let connection = try await dialer.connection(to: Self.listener)
+            let marker = "nobody may read this"
             _ = try await listener.connection(to: Self.dialer)
             #expect(!connection.isPlain && dialer.transport.directory.plainCount == 0 && listener.transport.directory.plainCount == 0)
             let values = [10, 1_000, 50_000].map { Array(String(repeating: marker, count: $0).utf8) }
@@ -69,14 +84,17 @@ import PeerCacheTestTraits
             }
             let recorded = Data(relay.recorded)
             #expect(recorded.count > values.reduce(0) { $0 + $1.count }, "the traffic passed through the relay")
-            for text in [marker, "127.0.0.1", "PCACHE"] { #expect(recorded.range(of: Data(text.utf8)) == nil, "\(text)") }
+            for text in [marker, "127.0.0.1", "PCACHE"] {
+                #expect(recorded.range(of: Data(text.utf8)) == nil, "\(text)")
+            }
         }
     }
 
     /// The relay closes the connections, as if a process had been killed. The transport must report a closed connection to the membership
     /// protocol, not an unresponsive peer.
     @Test func closeWithoutGoodbyeIsReportedAsClosed() async throws {
-        let one = try tls(certificates.make("one")), other = try tls(certificates.make("other"))
+        let one = try tls(certificates.make("one"))
+        let other = try tls(certificates.make("other"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, relay in
             _ = try await (dialer.connection(to: Self.listener), listener.connection(to: Self.dialer))
             relay.cut()
@@ -90,27 +108,59 @@ import PeerCacheTestTraits
 
     // MARK: Rejected peers
 
-    enum ForeignPeerKind: CaseIterable, Sendable { case wrongName, wrongRoot, expired, withoutTLS, withSecret }
+    enum ForeignPeerKind: CaseIterable, Sendable {
+        case wrongName
+        case wrongRoot
+        case expired
+        case withoutTLS
+        case withSecret
+    }
 
     private func configuration(of kind: ForeignPeerKind) throws -> @Sendable (inout TransportConfiguration) -> Void {
         let tls: MutualTLS
         switch kind {
-        case .wrongName: tls = try self.tls(certificates.make("stranger", name: "web.internal"))
-        case .wrongRoot: tls = try self.tls(certificates.make("stranger", root: "theirs"))
-        case .expired: tls = try self.tls(certificates.make("stranger", days: -1))
-        case .withoutTLS: return { _ in }
-        case .withSecret: return { $0.handshake = Fixture.configuration($0.record.id, cluster: "bench", versions: 1...1) }
+        case .wrongName:
+            tls = try self.tls(certificates.make("stranger", name: "web.internal"))
+        case .wrongRoot:
+            tls = try self.tls(certificates.make("stranger", root: "theirs"))
+        case .expired:
+            tls = try self.tls(certificates.make("stranger", days: -1))
+        case .withoutTLS:
+            return { _ in }
+        case .withSecret:
+            return { $0.handshake = Fixture.configuration($0.record.id, cluster: "bench", versions: 1...1) }
         }
         return { $0.tls = tls }
     }
 
-    @Test(arguments: ForeignPeerKind.allCases, [true, false]) func foreignPeersGetRejectionReason(kind: ForeignPeerKind, dials: Bool)
+    @Test(arguments: ForeignPeerKind.allCases, [true, false]) func foreignPeersGetRejectionReason(
+        kind: ForeignPeerKind,
+        dials: Bool
+    )
         async throws
     {
-        let local = try tls(certificates.make("ours")), remote = try configuration(of: kind)
+        let local = try tls(certificates.make("ours"))
+        let remote = try configuration(of: kind)
         let reason: ForeignReason = kind == .withoutTLS || kind == .withSecret ? .encryption : .certificate
-        try await connect({ if dials { remote(&$0) } else { $0.tls = local } }, to: { if dials { $0.tls = local } else { remote(&$0) } }) {
-            dialer, listener, _ in
+        try await connect(
+            {
+                if dials {
+                    remote(&$0)
+                } else {
+                    $0.tls = local
+                }
+            },
+            to: {
+                if dials {
+                    $0.tls = local
+                } else {
+                    remote(&$0)
+                }
+            }
+        ) {
+            dialer,
+            listener,
+            _ in
             let isReported = try await eventually { dialer.evidence.contains(.foreign(reason)) }
             #expect(isReported, "\(dialer.evidence)")
             #expect(dialer.transport.counts.connectionsOpened == 0 && listener.transport.counts.connectionsOpened == 0)
@@ -120,8 +170,8 @@ import PeerCacheTestTraits
     /// Like cert-manager's `ca.crt`, the roots file contains only the intermediate CA that signs peer certificates.
     @Test func intermediateCACanBeTrustAnchor() async throws {
         try certificates.makeAuthority("peers")
-        let one = try tls(certificates.make("one", root: "peers", trusting: "peers")),
-            other = try tls(certificates.make("other", root: "peers", trusting: "peers"))
+        let one = try tls(certificates.make("one", root: "peers", trusting: "peers"))
+        let other = try tls(certificates.make("other", root: "peers", trusting: "peers"))
         try await connect({ $0.tls = one }, to: { $0.tls = other }) { dialer, listener, _ in
             _ = try await (dialer.connection(to: Self.listener), listener.connection(to: Self.dialer))
         }
@@ -140,7 +190,9 @@ import PeerCacheTestTraits
     // MARK: Files
 
     @Test func renewedFilesAreUsedWithoutARestart() async throws {
-        let local = try tls(certificates.make("ours")), files = try certificates.make("renewed", days: -1), renewed = try tls(files)
+        let local = try tls(certificates.make("ours"))
+        let files = try certificates.make("renewed", days: -1)
+        let renewed = try tls(files)
         try await connect({ $0.tls = renewed }, to: { $0.tls = local }) { dialer, _, _ in
             #expect(try await eventually { dialer.evidence.contains(.foreign(.certificate)) })
             // The key is replaced after the certificate, so the two do not match for a while.
@@ -154,7 +206,8 @@ import PeerCacheTestTraits
     }
 
     @Test(arguments: [false, true]) func filesWithByteOrderMarksAndCRLFAreRead(isUTF16: Bool) async throws {
-        let local = try tls(certificates.make("ours")), files = try certificates.make("windows")
+        let local = try tls(certificates.make("ours"))
+        let files = try certificates.make("windows")
         for path in [files.certificate, files.key, files.roots] {
             let text = try "\u{FEFF}" + String(contentsOfFile: path, encoding: .utf8).replacing("\n", with: "\r\n")
             let bytes = isUTF16 ? text.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] } : Array(text.utf8)
@@ -168,7 +221,9 @@ import PeerCacheTestTraits
     }
 
     @Test func errorsNameTheInvalidFile() throws {
-        let good = try certificates.make("good"), other = try certificates.make("other"), empty = certificates.path("empty")
+        let good = try certificates.make("good")
+        let other = try certificates.make("other")
+        let empty = certificates.path("empty")
         try Data().write(to: URL(fileURLWithPath: empty))
         func expect(_ file: String, _ change: (inout CertificateFiles) -> Void) {
             var files = good

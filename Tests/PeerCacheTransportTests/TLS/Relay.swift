@@ -8,6 +8,7 @@ final class Relay: Sendable {
         let recorded = Lock<[UInt8]>([])
         let channels = Lock<[any Channel]>([])
     }
+
     private let state: State
     private let listener: any Channel
     var address: PeerAddress { PeerAddress(host: "127.0.0.1", port: UInt16(listener.localAddress?.port ?? 0)) }
@@ -15,7 +16,8 @@ final class Relay: Sendable {
 
     /// - Parameter port: The port of the peer to forward connections to.
     init(to port: UInt16) async throws {
-        let state = State(), peer = try SocketAddress(ipAddress: "127.0.0.1", port: Int(port))
+        let state = State()
+        let peer = try SocketAddress(ipAddress: "127.0.0.1", port: Int(port))
         self.state = state
         listener = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { inbound in
@@ -30,7 +32,9 @@ final class Relay: Sendable {
 
     /// Closes all connections, as the kernel does for a killed process.
     func cut() {
-        for channel in state.channels.withLock({ $0 }) { channel.close(promise: nil) }
+        for channel in state.channels.withLock({ $0 }) {
+            channel.close(promise: nil)
+        }
     }
 
     func stop() async throws {
@@ -43,7 +47,10 @@ final class Relay: Sendable {
         let state: State
         let partner: any Channel
 
-        init(state: State, partner: any Channel) { (self.state, self.partner) = (state, partner) }
+        init(state: State, partner: any Channel) {
+            self.state = state
+            self.partner = partner
+        }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let bytes = unwrapInboundIn(data)
@@ -51,6 +58,8 @@ final class Relay: Sendable {
             partner.writeAndFlush(bytes, promise: nil)
         }
 
-        func channelInactive(context: ChannelHandlerContext) { partner.close(promise: nil) }
+        func channelInactive(context: ChannelHandlerContext) {
+            partner.close(promise: nil)
+        }
     }
 }

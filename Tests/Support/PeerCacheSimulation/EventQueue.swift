@@ -7,6 +7,7 @@ struct EventQueue<Payload> {
         var sequence: UInt64
         var slot: Int
     }
+
     private var heap: [Key] = []
     private var slab: [Payload?] = []
     private var free: [Int] = []
@@ -68,7 +69,9 @@ struct EventQueue<Payload> {
             while true {
                 var child = 2 * parent + 1
                 guard child < heap.count else { break }
-                if child + 1 < heap.count, Self.isBefore(heap[child + 1], heap[child]) { child += 1 }
+                if child + 1 < heap.count, Self.isBefore(heap[child + 1], heap[child]) {
+                    child += 1
+                }
                 guard Self.isBefore(heap[child], key) else { break }
                 heap[parent] = heap[child]
                 parent = child

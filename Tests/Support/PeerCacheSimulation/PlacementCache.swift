@@ -22,7 +22,9 @@ package final class PlacementCache: Sendable {
         }
     }
 
-    func id(_ index: Int) -> PeerID { ids[index % ids.count] }
+    func id(_ index: Int) -> PeerID {
+        ids[index % ids.count]
+    }
 
     func placement(of members: [Int], digest: UInt64) -> Placement {
         let key = members.sorted()

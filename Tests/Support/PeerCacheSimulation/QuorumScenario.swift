@@ -28,7 +28,8 @@ package struct QuorumScenario: Sendable {
         case restampOnRefusal
         /// Before a read returns a value, it must write that value back to enough voters. `noWriteBack` skips the write-back.
         /// `lateWriteBack` starts the write-back but returns without waiting for it.
-        case noWriteBack, lateWriteBack
+        case noWriteBack
+        case lateWriteBack
         /// A loaded value is stamped when the load ends instead of when it starts.
         case leaseAtEnd
         /// The caller counts responses towards its quorum even if they belong to an earlier attempt or an earlier placement.
@@ -104,7 +105,9 @@ package struct QuorumScenario: Sendable {
     /// Derives all other parameters from the seed and the profile.
     package init(seed: UInt64, profile: Profile, mutant: Mutant? = nil) {
         var random = SeededRandom(seed: seed &* 0x9E37_79B9_7F4A_7C15 &+ 1)
-        func draw(_ choices: [Int]) -> Int { choices.randomElement(using: &random) ?? 0 }
+        func draw(_ choices: [Int]) -> Int {
+            choices.randomElement(using: &random) ?? 0
+        }
         self.seed = seed
         self.profile = profile
         self.mutant = mutant
@@ -137,7 +140,9 @@ package struct QuorumScenario: Sendable {
 extension QuorumSizes {
     /// Three replicas with read and write quorums of two.
     package static var majorityOfThree: QuorumSizes {
-        guard let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { preconditionFailure("R + W > N holds") }
+        guard let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else {
+            preconditionFailure("R + W > N holds")
+        }
         return sizes
     }
 }

@@ -1,8 +1,24 @@
 /// Counts the notable events of a ``SimulatedQuorum`` run, so that tests can check that a scenario exercised them.
 package struct QuorumStatistics: Sendable {
-    package var hits = 0, misses = 0, writes = 0, indeterminate = 0, noQuorum = 0
-    package var abstained = 0, wrongPlacement = 0, writeBacks = 0, merges = 0, votes = 0, crashes = 0, splits = 0, evictions = 0
-    package var expired = 0, repairs = 0, repairedEntries = 0, fills = 0, voidLeases = 0, nonVotingRuns = 0
+    package var hits = 0
+    package var misses = 0
+    package var writes = 0
+    package var indeterminate = 0
+    package var noQuorum = 0
+    package var abstained = 0
+    package var wrongPlacement = 0
+    package var writeBacks = 0
+    package var merges = 0
+    package var votes = 0
+    package var crashes = 0
+    package var splits = 0
+    package var evictions = 0
+    package var expired = 0
+    package var repairs = 0
+    package var repairedEntries = 0
+    package var fills = 0
+    package var voidLeases = 0
+    package var nonVotingRuns = 0
 
     package init() {}
 
@@ -18,6 +34,8 @@ package struct QuorumStatistics: Sendable {
     }
 
     package mutating func add(_ other: QuorumStatistics) {
-        for (_, counter) in Self.all { self[keyPath: counter] += other[keyPath: counter] }
+        for (_, counter) in Self.all {
+            self[keyPath: counter] += other[keyPath: counter]
+        }
     }
 }

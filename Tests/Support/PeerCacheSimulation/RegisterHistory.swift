@@ -18,7 +18,11 @@ package struct RegisterHistory: Sendable {
         /// The completion time, or `Int64.max` if it is unknown whether or when the operation took effect.
         package var end: Int64
 
-        package init(_ action: Action, start: Int64, end: Int64) { (self.action, self.start, self.end) = (action, start, end) }
+        package init(_ action: Action, start: Int64, end: Int64) {
+            self.action = action
+            self.start = start
+            self.end = end
+        }
     }
 
     package var events: [Event] = []
@@ -42,18 +46,28 @@ package struct RegisterHistory: Sendable {
         var stack = [State(done: 0, value: nil)]
         var steps = 0
         while let state = stack.popLast() {
-            if state.done & completed == completed { return true }
+            if state.done & completed == completed {
+                return true
+            }
             guard seen.insert(state).inserted else { continue }
             steps += 1
-            if steps > Self.stepsMax { return false }
+            if steps > Self.stepsMax {
+                return false
+            }
             // Choose the next event from those that remain. An event cannot be next if another remaining event ended before it started.
             var limit = Int64.max
-            for index in events.indices where state.done >> UInt64(index) & 1 == 0 { limit = min(limit, events[index].end) }
+            for index in events.indices where state.done >> UInt64(index) & 1 == 0 {
+                limit = min(limit, events[index].end)
+            }
             for index in events.indices where state.done >> UInt64(index) & 1 == 0 && events[index].start <= limit {
                 let done = state.done | 1 << UInt64(index)
                 switch events[index].action {
-                case .write(let value): stack.append(State(done: done, value: value))
-                case .read(let value): if state.value == value { stack.append(State(done: done, value: value)) }
+                case .write(let value):
+                    stack.append(State(done: done, value: value))
+                case .read(let value):
+                    if state.value == value {
+                        stack.append(State(done: done, value: value))
+                    }
                 }
             }
         }

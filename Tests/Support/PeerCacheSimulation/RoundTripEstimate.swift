@@ -16,14 +16,18 @@ struct RoundTripEstimate {
     /// The timeout before backoff, in nanoseconds.
     var timeout: Int64 { smoothed + variance }
 
-    func timeout(backoff: Int) -> Int64 { min(Self.timeoutMax, timeout << Int64(min(backoff, 10))) }
+    func timeout(backoff: Int) -> Int64 {
+        min(Self.timeoutMax, timeout << Int64(min(backoff, 10)))
+    }
 
     mutating func sample(_ roundTrip: Int64, acknowledged: Int, next: Int) {
         var error = roundTrip - smoothed
         smoothed += error / 8
         if error < 0 {
             error = -error - deviation / 4
-            if error > 0 { error /= 8 }
+            if error > 0 {
+                error /= 8
+            }
         } else {
             error -= deviation / 4
         }
@@ -33,7 +37,9 @@ struct RoundTripEstimate {
             variance = max(variance, deviationMax)
         }
         if acknowledged > roundEnd {
-            if deviationMax < variance { variance -= (variance - deviationMax) / 4 }
+            if deviationMax < variance {
+                variance -= (variance - deviationMax) / 4
+            }
             roundEnd = next
             deviationMax = Self.least
         }

@@ -4,7 +4,10 @@ internal import PeerCacheTestTools
 
 /// Selects how gossip travels. With `streams`, all messages use streams. With `messages`, probes and gossip are sent as datagrams, which
 /// may be lost.
-package enum GossipTransport: String, Hashable, Sendable { case streams, messages }
+package enum GossipTransport: String, Hashable, Sendable {
+    case streams
+    case messages
+}
 
 /// The configuration and faults of a ``SimulatedCluster`` run. Together with the seed, it determines the whole run.
 ///
@@ -20,6 +23,7 @@ package struct Scenario: Hashable, Sendable {
             self.fault = fault
         }
     }
+
     /// The number of seats on which a process starts at the beginning.
     package var peers: Int
     package var transport = GossipTransport.streams
@@ -36,7 +40,9 @@ package struct Scenario: Hashable, Sendable {
     /// The number of zones, which are assigned to seats round-robin. Zero disables zones.
     package var zones = 0
 
-    package init(peers: Int) { self.peers = peers }
+    package init(peers: Int) {
+        self.peers = peers
+    }
 }
 
 /// A failure or an operator action to inject into a ``SimulatedCluster``.

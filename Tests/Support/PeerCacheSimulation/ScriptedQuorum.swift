@@ -6,7 +6,17 @@ internal import PeerCacheStore
 ///
 /// As in ``SimulatedQuorum``, the stores, state machines, reads and writes are the library's own code.
 package struct ScriptedQuorum {
-    package enum Kind: Sendable { case seal, sealed, pull, transferBatch, query, queryResponse, apply, applied, repair }
+    package enum Kind: Sendable {
+        case seal
+        case sealed
+        case pull
+        case transferBatch
+        case query
+        case queryResponse
+        case apply
+        case applied
+        case repair
+    }
 
     /// Describes a message in flight, so that a test can decide whether to deliver it.
     package struct Envelope: Sendable {
@@ -17,10 +27,18 @@ package struct ScriptedQuorum {
         package var operation: Int?
 
         /// Whether both the sender and the receiver are in `peers`.
-        package func isAmong(_ peers: [Int]) -> Bool { peers.contains(from) && peers.contains(to) }
+        package func isAmong(_ peers: [Int]) -> Bool {
+            peers.contains(from) && peers.contains(to)
+        }
     }
 
-    package enum Outcome: Hashable, Sendable { case pending, hit(Int), miss, done, unknown }
+    package enum Outcome: Hashable, Sendable {
+        case pending
+        case hit(Int)
+        case miss
+        case done
+        case unknown
+    }
 
     private static let placements = Result { try PlacementCache() }
     private var quorum: SimulatedQuorum
@@ -29,18 +47,32 @@ package struct ScriptedQuorum {
 
     /// - Parameter offsets: How far each peer's wall clock is ahead, in milliseconds. One peer is created per element.
     package init(
-        offsets: [UInt64], keys: Int = 1, quorumSizes: QuorumSizes = .majorityOfThree, minimumPeers: Int? = nil,
+        offsets: [UInt64],
+        keys: Int = 1,
+        quorumSizes: QuorumSizes = .majorityOfThree,
+        minimumPeers: Int? = nil,
         mutant: QuorumScenario.Mutant? = nil
     ) throws {
         var scenario = QuorumScenario(seed: 1, profile: .plain, mutant: mutant)
-        (scenario.quorumSizes, scenario.peers, scenario.keys, scenario.sharesBucket) = (quorumSizes, offsets.count, keys, true)
-        (scenario.skew, scenario.minimumPeers) = (0, minimumPeers)
+        scenario.quorumSizes = quorumSizes
+        scenario.peers = offsets.count
+        scenario.keys = keys
+        scenario.sharesBucket = true
+        scenario.skew = 0
+        scenario.minimumPeers = minimumPeers
         quorum = try SimulatedQuorum(scenario, Self.placements.get(), isScripted: true)
-        for (index, offset) in offsets.enumerated() { quorum.peers[index].offset = offset }
+        for (index, offset) in offsets.enumerated() {
+            quorum.peers[index].offset = offset
+        }
     }
 
     /// Creates `count` peers with synchronized clocks.
-    package init(peers count: Int, keys: Int = 1, quorumSizes: QuorumSizes = .majorityOfThree, mutant: QuorumScenario.Mutant? = nil)
+    package init(
+        peers count: Int,
+        keys: Int = 1,
+        quorumSizes: QuorumSizes = .majorityOfThree,
+        mutant: QuorumScenario.Mutant? = nil
+    )
         throws
     {
         try self.init(offsets: Array(repeating: 0, count: count), keys: keys, quorumSizes: quorumSizes, mutant: mutant)
@@ -52,16 +84,24 @@ package struct ScriptedQuorum {
     /// - Returns: The table's version. Pass it to `learn` to deliver the table to another peer later.
     @discardableResult package mutating func table(_ members: [Int], knownTo peers: [Int]? = nil) -> Int {
         let version = quorum.addTable(members)
-        for peer in peers ?? members { learn(version, peer) }
+        for peer in peers ?? members {
+            learn(version, peer)
+        }
         return version
     }
 
-    package mutating func learn(_ version: Int, _ peer: Int) { quorum.learn(peer, version) }
+    package mutating func learn(_ version: Int, _ peer: Int) {
+        quorum.learn(peer, version)
+    }
 
-    package mutating func crash(_ peer: Int) { quorum.crash(peer) }
+    package mutating func crash(_ peer: Int) {
+        quorum.crash(peer)
+    }
 
     /// Adds a process with a new ID and an empty store.
-    package mutating func addPeer() throws -> Int { try quorum.addPeer() }
+    package mutating func addPeer() throws -> Int {
+        try quorum.addPeer()
+    }
 
     /// Delivers messages and advances time, so that `peers` can finish taking over as voters.
     /// - Parameter droppingSealsFrom: The seals that these peers send are not delivered. A seal is a request to take over as a voter. These
@@ -81,13 +121,17 @@ package struct ScriptedQuorum {
         while order.count < count {  // A placement ranks only a limited number of peers, so repeat with the peers that are still unranked.
             let placement = quorum.placements.placement(of: (0..<count).filter { !order.contains($0) }, digest: 1)
             let next = placement.peers(of: quorum.keys[0].id.slot, copies: count)
-            if next.isEmpty { break }
+            if next.isEmpty {
+                break
+            }
             order += next.compactMap { id in quorum.peers.firstIndex { $0.id == id } }
         }
         return order
     }
 
-    package func votes(_ peer: Int) -> Bool { quorum.peers[peer].machine.voting.contains(quorum.keys[0].id.slot) }
+    package func votes(_ peer: Int) -> Bool {
+        quorum.peers[peer].machine.voting.contains(quorum.keys[0].id.slot)
+    }
 
     // MARK: Time and messages
 
@@ -100,7 +144,9 @@ package struct ScriptedQuorum {
         }
     }
 
-    package mutating func setOffset(_ milliseconds: UInt64, of peer: Int) { quorum.peers[peer].offset = milliseconds }
+    package mutating func setOffset(_ milliseconds: UInt64, of peer: Int) {
+        quorum.peers[peer].offset = milliseconds
+    }
 
     /// Delivers all messages that match `mayArrive` in order, including those sent in response. The others stay in flight.
     package mutating func run(_ mayArrive: (Envelope) -> Bool = { _ in true }) {
@@ -117,7 +163,9 @@ package struct ScriptedQuorum {
     package mutating func lose(_ isLost: (Envelope) -> Bool = { _ in true }) {
         let lost = quorum.inFlight.filter { isLost(Envelope($0)) }
         quorum.inFlight.removeAll { isLost(Envelope($0)) }
-        for message in lost { quorum.handleLostMessage(message.from, message.to, message.message) }
+        for message in lost {
+            quorum.handleLostMessage(message.from, message.to, message.message)
+        }
     }
 
     // MARK: Operations
@@ -129,10 +177,14 @@ package struct ScriptedQuorum {
         return begin(operation, caller)
     }
 
-    package mutating func beginGet(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .read), caller) }
+    package mutating func beginGet(key: Int = 0, at caller: Int) -> Int {
+        begin(.init(key: key, work: .read), caller)
+    }
 
     /// Starts a read that runs a loader if it misses.
-    package mutating func beginLoad(key: Int = 0, at caller: Int) -> Int { begin(.init(key: key, work: .load), caller) }
+    package mutating func beginLoad(key: Int = 0, at caller: Int) -> Int {
+        begin(.init(key: key, work: .load), caller)
+    }
 
     private mutating func begin(_ operation: SimulatedQuorum.Operation, _ caller: Int) -> Int {
         quorum.now += 1_000_000
@@ -142,23 +194,42 @@ package struct ScriptedQuorum {
     }
 
     /// Completes the operation's loader with `value`.
-    package mutating func finishLoad(_ id: Int, _ value: Int) { quorum.loaded(id, value) }
+    package mutating func finishLoad(_ id: Int, _ value: Int) {
+        quorum.loaded(id, value)
+    }
 
-    package func isLoading(_ id: Int) -> Bool { if case .loading = quorum.operations[id].progress { true } else { false } }
+    package func isLoading(_ id: Int) -> Bool {
+        if case .loading = quorum.operations[id].progress {
+            true
+        } else {
+            false
+        }
+    }
 
     /// Simulates slow voters, which makes the operation query all remaining voters.
-    package mutating func queryRemainingVoters(_ id: Int) { quorum.queryRemainingVoters(id) }
+    package mutating func queryRemainingVoters(_ id: Int) {
+        quorum.queryRemainingVoters(id)
+    }
 
     /// Restarts the operation under the caller's current placement.
-    package mutating func retry(_ id: Int) { quorum.startAttempt(id) }
+    package mutating func retry(_ id: Int) {
+        quorum.startAttempt(id)
+    }
 
     /// Makes the operation time out.
-    package mutating func timeOut(_ id: Int) { quorum.giveUp(id) }
+    package mutating func timeOut(_ id: Int) {
+        quorum.giveUp(id)
+    }
 
     /// Runs both phases of a write. First, the peers in `queried` are asked for their latest stamp. Then the peers in `reached` receive the
     /// value. Messages to other peers stay in flight.
     @discardableResult package mutating func set(
-        _ value: Int?, key: Int = 0, at caller: Int, asking queried: [Int], reaching reached: [Int]? = nil, ttlMilliseconds: Int? = nil
+        _ value: Int?,
+        key: Int = 0,
+        at caller: Int,
+        asking queried: [Int],
+        reaching reached: [Int]? = nil,
+        ttlMilliseconds: Int? = nil
     ) -> Int {
         let id = beginSet(value, key: key, at: caller, ttlMilliseconds: ttlMilliseconds)
         drive(id, asking: queried, reaching: reached ?? queried)
@@ -176,9 +247,12 @@ package struct ScriptedQuorum {
         let mayArrive = { (message: Envelope) in
             guard message.operation == id else { return false }
             switch message.kind {
-            case .query: return queried.contains(message.to)
-            case .apply: return reached.contains(message.to)
-            default: return true
+            case .query:
+                return queried.contains(message.to)
+            case .apply:
+                return reached.contains(message.to)
+            default:
+                return true
             }
         }
         for _ in 0..<3 {
@@ -193,29 +267,45 @@ package struct ScriptedQuorum {
         let id = beginGet(key: key, at: caller)
         drive(id, asking: voters, reaching: voters)
         lose { $0.operation == id }
-        if outcome(id) == .pending { timeOut(id) }
+        if outcome(id) == .pending {
+            timeOut(id)
+        }
         return outcome(id)
     }
 
     package func outcome(_ id: Int) -> Outcome {
         let operation = quorum.operations[id]
-        if let hit = operation.hit { return .hit(hit) }
-        if operation.isDiscarded { return .miss }
+        if let hit = operation.hit {
+            return .hit(hit)
+        }
+        if operation.isDiscarded {
+            return .miss
+        }
         return operation.ended.map { $0 == .max ? .unknown : .done } ?? .pending
     }
 
-    package mutating func evict(_ peer: Int, key: Int = 0) { quorum.evict(peer, key) }
+    package mutating func evict(_ peer: Int, key: Int = 0) {
+        quorum.evict(peer, key)
+    }
 
     /// Makes the next write at `peer` fail for lack of room.
-    package mutating func rejectNextWrite(at peer: Int) { quorum.peers[peer].rejectsNextWrite = true }
+    package mutating func rejectNextWrite(at peer: Int) {
+        quorum.peers[peer].rejectsNextWrite = true
+    }
 
-    package func latestKnownStamp(_ peer: Int, key: Int = 0) -> Stamp { quorum.latestKnownStamp(peer, key) }
+    package func latestKnownStamp(_ peer: Int, key: Int = 0) -> Stamp {
+        quorum.latestKnownStamp(peer, key)
+    }
 
-    package func storedValue(_ peer: Int, key: Int = 0) -> Int? { quorum.known(peer, key: key, wantsValue: true).1 }
+    package func storedValue(_ peer: Int, key: Int = 0) -> Int? {
+        quorum.known(peer, key: key, wantsValue: true).1
+    }
 
     /// Describes the first failed check or linearizability violation, or is nil if there is none.
     package var violation: String? {
-        if let problem = quorum.problem { return problem }
+        if let problem = quorum.problem {
+            return problem
+        }
         var copy = quorum
         copy.checkHistories()
         return copy.problem
@@ -224,17 +314,31 @@ package struct ScriptedQuorum {
 
 extension ScriptedQuorum.Envelope {
     init(_ message: SimulatedQuorum.InFlightMessage) {
-        (from, to) = (message.from, message.to)
+        from = message.from
+        to = message.to
         switch message.message {
-        case .seal: kind = .seal
-        case .sealed: kind = .sealed
-        case .pull: kind = .pull
-        case .transferBatch: kind = .transferBatch
-        case .query(let attempt, _): (kind, operation) = (.query, attempt.operation)
-        case .queryResponse(let attempt, _, _): (kind, operation) = (.queryResponse, attempt.operation)
-        case .apply(let attempt, _, _): (kind, operation) = (.apply, attempt.operation)
-        case .applied(let attempt, _, _): (kind, operation) = (.applied, attempt.operation)
-        case .compare, .compared, .repairEntry: kind = .repair
+        case .seal:
+            kind = .seal
+        case .sealed:
+            kind = .sealed
+        case .pull:
+            kind = .pull
+        case .transferBatch:
+            kind = .transferBatch
+        case .query(let attempt, _):
+            kind = .query
+            operation = attempt.operation
+        case .queryResponse(let attempt, _, _):
+            kind = .queryResponse
+            operation = attempt.operation
+        case .apply(let attempt, _, _):
+            kind = .apply
+            operation = attempt.operation
+        case .applied(let attempt, _, _):
+            kind = .applied
+            operation = attempt.operation
+        case .compare, .compared, .repairEntry:
+            kind = .repair
         }
     }
 }

@@ -10,23 +10,35 @@ extension SimulatedCluster {
     /// Injects a fault now, and reverts it later if it has a duration. Returns false if the fault had no target.
     @discardableResult package func apply(_ fault: Fault) -> Bool {
         let isDone = perform(fault)
-        if isDone { counts.faultsApplied += 1 } else { counts.faultsSkipped += 1 }
+        if isDone {
+            counts.faultsApplied += 1
+        } else {
+            counts.faultsSkipped += 1
+        }
         return isDone
     }
 
     private func perform(_ fault: Fault) -> Bool {
         switch fault {
-        case .crash(let seat): return crash(seat: seat)
-        case .loseHost(let seat): return loseHost(seat: seat)
-        case .pause(let seat, let duration): return pause(seat, duration)
-        case .slow(let seat, let slowness, let duration): return slow(seat, slowness, duration)
+        case .crash(let seat):
+            return crash(seat: seat)
+        case .loseHost(let seat):
+            return loseHost(seat: seat)
+        case .pause(let seat, let duration):
+            return pause(seat, duration)
+        case .slow(let seat, let slowness, let duration):
+            return slow(seat, slowness, duration)
         case .clockOffset(let seat, let milliseconds):
             guard seat < network.hosts.count else { return false }
             network.hosts[seat].clockOffset = milliseconds
-            if abs(milliseconds) > 5_000 { disturb(seat, for: .max / 4) }
+            if abs(milliseconds) > 5_000 {
+                disturb(seat, for: .max / 4)
+            }
             return true
-        case .start(let seat): return start(seat: seat) != nil
-        case .startUnknownPeer(let seat): return start(seat: seat, isForeign: true) != nil
+        case .start(let seat):
+            return start(seat: seat) != nil
+        case .startUnknownPeer(let seat):
+            return start(seat: seat, isForeign: true) != nil
         case .restart(let seat, let pause):
             guard crash(seat: seat) else { return false }
             after(pause) { $0.start(seat: seat) }
@@ -36,9 +48,12 @@ extension SimulatedCluster {
             // had reached itself at a second address.
             guard let number = process(on: seat), present.count > 1 else { return false }
             // The clone that detects the duplicate takes a new identity, and the old identity is declared dead.
-            for seat in [seat, other] { disturb(seat, for: Self.excusedAfter) }
+            for seat in [seat, other] {
+                disturb(seat, for: Self.excusedAfter)
+            }
             return start(seat: other, cloneOf: number) != nil
-        case .leave(let seat): return leave(seat: seat)
+        case .leave(let seat):
+            return leave(seat: seat)
         case .update(let seat):
             guard let number = process(on: seat) else { return false }
             let metadata = (0..<512).map { _ in UInt8(truncatingIfNeeded: random.next()) }
@@ -47,14 +62,22 @@ extension SimulatedCluster {
         case .cutOneWay(let from, let to, let duration):
             guard from != to, max(from, to) < network.hosts.count else { return false }
             network.cuts.insert(SimulatedNetwork.pair(from, to))
-            if isSmall { for seat in [from, to] { disturb(seat, for: duration) } }
+            if isSmall {
+                for seat in [from, to] {
+                    disturb(seat, for: duration)
+                }
+            }
             return undo(after: duration) { $0.network.cuts.remove(SimulatedNetwork.pair(from, to)) }
-        case .partition(let groups, let duration): return partition(groups, duration)
+        case .partition(let groups, let duration):
+            return partition(groups, duration)
         case .lossPerMillion(let loss, let duration):
             network.quality.lossPerMillion = loss
-            for seat in disturbedUntil.indices { disturb(seat, for: duration) }
+            for seat in disturbedUntil.indices {
+                disturb(seat, for: duration)
+            }
             return undo(after: duration) { $0.network.quality.lossPerMillion = $0.scenario.quality.lossPerMillion }
-        default: return performAtProxy(fault)
+        default:
+            return performAtProxy(fault)
         }
     }
 
@@ -63,27 +86,46 @@ extension SimulatedCluster {
         // In a cluster of two, no third peer can confirm a failure, so a refused connection looks the same as a crash.
         case .refuseInbound(_, let duration) where scenario.peers == 2, .refuseOutbound(_, let duration) where scenario.peers == 2,
             .refuseBoth(_, let duration) where scenario.peers == 2:
-            for seat in disturbedUntil.indices { disturb(seat, for: duration) }
-        case .refuseInbound(let seat, let duration), .refuseBoth(let seat, let duration): disturb(seat, for: duration)
-        case .refuseFrom(let seat, _, let duration): if isSmall { disturb(seat, for: duration) }
-        default: break
+            for seat in disturbedUntil.indices {
+                disturb(seat, for: duration)
+            }
+        case .refuseInbound(let seat, let duration), .refuseBoth(let seat, let duration):
+            disturb(seat, for: duration)
+        case .refuseFrom(let seat, _, let duration):
+            if isSmall {
+                disturb(seat, for: duration)
+            }
+        default:
+            break
         }
         switch fault {
-        case .reset(let seat): return reset(seat)
+        case .reset(let seat):
+            return reset(seat)
         case .refuseInbound(let seat, let duration):
             return refuse(seat, duration, { $0.refusesInbound = true }, { $0.refusesInbound = false })
         case .refuseOutbound(let seat, let duration):
             return refuse(seat, duration, { $0.refusesOutbound = true }, { $0.refusesOutbound = false })
         case .refuseBoth(let seat, let duration):
             return refuse(
-                seat, duration, { ($0.refusesInbound, $0.refusesOutbound) = (true, true) },
-                { ($0.refusesInbound, $0.refusesOutbound) = (false, false) })
+                seat,
+                duration,
+                {
+                    $0.refusesInbound = true
+                    $0.refusesOutbound = true
+                },
+                {
+                    $0.refusesInbound = false
+                    $0.refusesOutbound = false
+                }
+            )
         case .refuseFrom(let seat, let dialers, let duration):
             return refuse(seat, duration, { $0.refusedHosts = dialers }, { $0.refusedHosts = [] })
         case .acceptForDead(let seat, let duration):
             return refuse(seat, duration, { $0.acceptsForDead = true }, { $0.acceptsForDead = false })
-        case .discovery(let seat, let state, let duration): return setDiscovery(seat, state, duration)
-        default: return false
+        case .discovery(let seat, let state, let duration):
+            return setDiscovery(seat, state, duration)
+        default:
+            return false
         }
     }
 
@@ -164,17 +206,31 @@ extension SimulatedCluster {
         peers[number].hasLeft = true
         submit(.command(.leave), peers[number])
         after(500_000_000) { $0.submit(.command(.stopped), $0.peers[number]) }
-        return undo(after: 1_500_000_000) { if $0.peers[number].isUp { $0.end($0.peers[number], isSilent: false) } }
+        return undo(after: 1_500_000_000) {
+            if $0.peers[number].isUp {
+                $0.end($0.peers[number], isSilent: false)
+            }
+        }
     }
 
     // MARK: Network
 
     private func partition(_ groups: [[Int]], _ duration: Int64) -> Bool {
         var sides = [Int](repeating: 0, count: network.hosts.count)
-        for (side, group) in groups.enumerated() { for seat in group where seat < sides.count { sides[seat] = side + 1 } }
+        for (side, group) in groups.enumerated() {
+            for seat in group where seat < sides.count {
+                sides[seat] = side + 1
+            }
+        }
         network.sides = sides
-        for seat in sides.indices { disturb(seat, for: duration) }
-        return undo(after: duration) { if $0.network.sides == sides { $0.network.sides = [] } }
+        for seat in sides.indices {
+            disturb(seat, for: duration)
+        }
+        return undo(after: duration) {
+            if $0.network.sides == sides {
+                $0.network.sides = []
+            }
+        }
     }
 
     /// Resets both ends of all of the seat's connections.
@@ -191,7 +247,9 @@ extension SimulatedCluster {
     }
 
     private func refuse(
-        _ seat: Int, _ duration: Int64, _ change: (inout SimulatedNetwork.Host) -> Void,
+        _ seat: Int,
+        _ duration: Int64,
+        _ change: (inout SimulatedNetwork.Host) -> Void,
         _ restore: @escaping (inout SimulatedNetwork.Host) -> Void
     ) -> Bool {
         guard seat < network.hosts.count else { return false }
@@ -208,7 +266,9 @@ extension SimulatedCluster {
             discovery[seat] = state
         }
         return undo(after: duration) { cluster in
-            for seat in chosen where seat < cluster.discovery.count { cluster.discovery[seat] = .right }
+            for seat in chosen where seat < cluster.discovery.count {
+                cluster.discovery[seat] = .right
+            }
         }
     }
 

@@ -12,23 +12,32 @@ extension SimulatedCluster {
             if let subject = numbers[record.id], peers[subject].isForeign != peer.isForeign {
                 recordViolation("peer \(peer.number) accepted peer \(subject) of another cluster as a member")
             }
-        case .suspected: counts.suspected += 1
-        case .refuted: counts.refuted += 1
-        case .returned: counts.returned += 1
-        case .left: counts.left += 1
-        case .duplicateIdentity: restartWithNewIdentity(peer)
-        case .addressUnreachable: counts.unreachable += 1
+        case .suspected:
+            counts.suspected += 1
+        case .refuted:
+            counts.refuted += 1
+        case .returned:
+            counts.returned += 1
+        case .left:
+            counts.left += 1
+        case .duplicateIdentity:
+            restartWithNewIdentity(peer)
+        case .addressUnreachable:
+            counts.unreachable += 1
         case .dead(let id, let cause):
             counts.dead += 1
             recordDeath(id, cause, by: peer)
-        default: break
+        default:
+            break
         }
         onEvent?(peer.number, event)
     }
 
     /// Rejoins with a new identity and a new `GossipMachine`, as the library must when it detects a duplicate identity.
     private func restartWithNewIdentity(_ peer: SimulatedPeer) {
-        if !cloned.contains(peer.id) { recordViolation("peer \(peer.number) wrongly detected a duplicate of its identity") }
+        if !cloned.contains(peer.id) {
+            recordViolation("peer \(peer.number) wrongly detected a duplicate of its identity")
+        }
         after(1_000_000) { cluster in
             guard peer.isUp else { return }
             cluster.counts.identityChanges += 1
@@ -40,12 +49,21 @@ extension SimulatedCluster {
     private func recordDeath(_ id: PeerID, _ cause: DeathCause, by peer: SimulatedPeer) {
         guard let subject = numbers[id], !cloned.contains(id), peers[subject].isUp, !peers[subject].hasLeft else { return }
         let incarnation = peer.machine.snapshot().member(id)?.record.incarnation ?? 0
-        if let last = reportedIncarnations[id], last >= incarnation { return }
+        if let last = reportedIncarnations[id], last >= incarnation {
+            return
+        }
         reportedIncarnations[id] = incarnation
         let isExcused = disturbedUntil[peers[subject].seat] > time
         falsePositives.append(
             FalsePositive(
-                at: time, observer: peer.number, subject: subject, cause: cause, incarnation: incarnation, isExcused: isExcused))
+                at: time,
+                observer: peer.number,
+                subject: subject,
+                cause: cause,
+                incarnation: incarnation,
+                isExcused: isExcused
+            )
+        )
     }
 
     // MARK: Tables
@@ -55,25 +73,36 @@ extension SimulatedCluster {
         guard view.version != peer.version else { return }
         peer.version = view.version
         mix(.table, view.digest, view.version, peer)
-        if checksEveryChange { compare(view, at: peer) }
+        if checksEveryChange {
+            compare(view, at: peer)
+        }
     }
 
     /// Checks every member table now, even if ``checksEveryChange`` is off.
     package func checkTables() {
-        for peer in peers where peer.isUp { compare(peer.machine.snapshot(), at: peer) }
+        for peer in peers where peer.isUp {
+            compare(peer.machine.snapshot(), at: peer)
+        }
     }
 
     /// Checks a peer's membership view against its previous view. Both member lists are sorted by ID.
     private func compare(_ view: MembershipView, at peer: SimulatedPeer) {
         var known: [KnownMember] = []
         known.reserveCapacity(view.members.count)
-        var position = 0, present = 0
+        var position = 0
+        var present = 0
         for member in view.members {
             let now = KnownMember(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
-            if let last = known.last, last.id >= now.id { recordViolation("peer \(peer.number) has an unsorted member table") }
+            if let last = known.last, last.id >= now.id {
+                recordViolation("peer \(peer.number) has an unsorted member table")
+            }
             known.append(now)
-            if member.status.isPresent { present += 1 }
-            while position < peer.known.count, peer.known[position].id < now.id { position += 1 }
+            if member.status.isPresent {
+                present += 1
+            }
+            while position < peer.known.count, peer.known[position].id < now.id {
+                position += 1
+            }
             if position < peer.known.count, peer.known[position].id == now.id {
                 checkTransition(from: peer.known[position], to: now, at: peer)
             }
@@ -99,7 +128,9 @@ extension SimulatedCluster {
         if new.incarnation < old.incarnation {
             recordViolation("incarnation \(subject()) fell from \(old.incarnation) to \(new.incarnation)")
         }
-        if old.status == .left, new.status != .left { recordViolation("a member that had left came back as \(new.status), \(subject())") }
+        if old.status == .left, new.status != .left {
+            recordViolation("a member that had left came back as \(new.status), \(subject())")
+        }
         if old.status == .dead, new.status != .dead, new.status != .left, new.incarnation <= old.incarnation {
             recordViolation("dead became \(new.status) at incarnation \(new.incarnation), \(subject())")
         }
@@ -131,10 +162,14 @@ extension SimulatedCluster {
         advance(to: scenario.length)
         heal()
         let healed = advance(upTo: scenario.healLimit, step: 250_000_000) { $0.agrees }
-        if healed == nil { recordViolation("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed") }
+        if healed == nil {
+            recordViolation("views differ \(scenario.healLimit / 1_000_000_000) s after the network healed")
+        }
         // The last faults may have started timers. Let those timers fire, and check that no further member is declared dead.
         advance(by: 20_000_000_000)
-        if healed != nil, !agrees { recordViolation("views diverged again after converging") }
+        if healed != nil, !agrees {
+            recordViolation("views diverged again after converging")
+        }
         // Wait for pending suspicions to expire. A member that never hears that it is suspected cannot refute the suspicion, which then
         // lasts up to 18 s. It can last 8 times as long if the suspecting peer has poor local health.
         if present.contains(where: { !peers[$0].machine.isQuiescent }) {
@@ -149,8 +184,12 @@ extension SimulatedCluster {
         for death in falsePositives where !death.isExcused {
             recordViolation("peer \(death.observer) declared \(death.subject) dead (\(death.cause)) although no fault affected it")
         }
-        if counts.messages == 0 || present.count > 1 && counts.joined == 0 { recordViolation("the run exercised nothing") }
-        if !scenario.faults.isEmpty, counts.faultsApplied == 0 { recordViolation("no fault had a target") }
+        if counts.messages == 0 || present.count > 1 && counts.joined == 0 {
+            recordViolation("the run exercised nothing")
+        }
+        if !scenario.faults.isEmpty, counts.faultsApplied == 0 {
+            recordViolation("no fault had a target")
+        }
         return violations
     }
 }

@@ -14,7 +14,9 @@ extension SimulatedCluster {
         var newEffects: [GossipMachine.Effect] = []
         swap(&newEffects, &effects)
         peer.machine.handle(input, now: now, into: &newEffects)
-        for effect in newEffects { perform(effect, by: peer) }
+        for effect in newEffects {
+            perform(effect, by: peer)
+        }
         newEffects.removeAll(keepingCapacity: true)
         swap(&newEffects, &effects)
         peer.deadline = peer.machine.nextDeadline?.nanoseconds
@@ -23,16 +25,25 @@ extension SimulatedCluster {
     }
 
     private func detectLivelock(of peer: SimulatedPeer) {
-        if peer.lastInputAt != time { (peer.lastInputAt, peer.inputsAtSameTime) = (time, 0) }
+        if peer.lastInputAt != time {
+            peer.lastInputAt = time
+            peer.inputsAtSameTime = 0
+        }
         peer.inputsAtSameTime += 1
-        if peer.inputsAtSameTime == 100_000 { recordViolation("peer \(peer.number) handled 100,000 inputs without time advancing") }
+        if peer.inputsAtSameTime == 100_000 {
+            recordViolation("peer \(peer.number) handled 100,000 inputs without time advancing")
+        }
     }
 
     private func setTimer(of peer: SimulatedPeer) {
         guard var deadline = peer.deadline else { return }
         // Virtual time would stop if a machine kept requesting a tick in the past.
-        if deadline <= time, peer.inputsAtSameTime > 1_000 { deadline = time + 1_000_000 }
-        if let wakesAt = peer.wakesAt, wakesAt <= deadline { return }
+        if deadline <= time, peer.inputsAtSameTime > 1_000 {
+            deadline = time + 1_000_000
+        }
+        if let wakesAt = peer.wakesAt, wakesAt <= deadline {
+            return
+        }
         peer.wakesAt = max(deadline, time)
         network.schedule(.wake(process: peer.number, at: max(deadline, time)), at: deadline)
     }
@@ -40,20 +51,30 @@ extension SimulatedCluster {
     private func wake(_ peer: SimulatedPeer, at: Int64) {
         guard peer.isUp, peer.wakesAt == at else { return }
         peer.wakesAt = nil
-        if peer.isPaused { return }
-        if let deadline = peer.deadline, deadline <= time { input(.tick, to: peer) } else { setTimer(of: peer) }
+        if peer.isPaused {
+            return
+        }
+        if let deadline = peer.deadline, deadline <= time {
+            input(.tick, to: peer)
+        } else {
+            setTimer(of: peer)
+        }
     }
 
     // MARK: Network events
 
     func take(_ event: SimulatedNetwork.ProcessEvent) {
         switch event {
-        case .connected(let stream): submit(.connected(stream), peers[stream.endpoints[0].process])
-        case .refused(let stream): endDial(stream, .refused)
+        case .connected(let stream):
+            submit(.connected(stream), peers[stream.endpoints[0].process])
+        case .refused(let stream):
+            endDial(stream, .refused)
         case .delivered(let payload, let stream, let end):
             submit(.delivered(payload, stream, end: end), peers[stream.endpoints[end].process])
-        case .message(let frame, let stream, let end): submit(.message(frame, stream, end: end), peers[stream.endpoints[end].process])
-        case .reset(let stream, let end): endConnection(stream, end, .resetByPeer)
+        case .message(let frame, let stream, let end):
+            submit(.message(frame, stream, end: end), peers[stream.endpoints[end].process])
+        case .reset(let stream, let end):
+            endConnection(stream, end, .resetByPeer)
         case .expired(let stream, let end):
             if stream.endpoints[0].stage != .established, end == 0,
                 peers[stream.endpoints[0].process].dials[stream.endpoints[0].connection] != nil
@@ -62,13 +83,15 @@ extension SimulatedCluster {
             } else {
                 endConnection(stream, end, .timedOut)
             }
-        case .timer(let timer): take(timer)
+        case .timer(let timer):
+            take(timer)
         }
     }
 
     private func take(_ timer: SimulatedNetwork.Timer) {
         switch timer {
-        case .wake(let process, let at): wake(peers[process], at: at)
+        case .wake(let process, let at):
+            wake(peers[process], at: at)
         case .dialLimit(let stream):
             guard peers[stream.endpoints[0].process].dials[stream.endpoints[0].connection] === stream else { return }
             network.abort(stream, end: 0)
@@ -77,12 +100,18 @@ extension SimulatedCluster {
             stream.endpoints[0].stage = .closed
             endDial(stream, .refused)
         case .resume(let process, let generation):
-            if peers[process].pauseGeneration == generation { resume(peers[process]) }
+            if peers[process].pauseGeneration == generation {
+                resume(peers[process])
+            }
         case .slow(let process):
             let peer = peers[process]
-            if peer.isUp, !peer.isPaused, !peer.pendingInputs.isEmpty { handle(peer.pendingInputs.removeFirst(), at: peer) }
-        case .discovered(let process): submit(.discovered, peers[process])
-        case .action(let number): runAction(number)
+            if peer.isUp, !peer.isPaused, !peer.pendingInputs.isEmpty {
+                handle(peer.pendingInputs.removeFirst(), at: peer)
+            }
+        case .discovered(let process):
+            submit(.discovered, peers[process])
+        case .action(let number):
+            runAction(number)
         }
     }
 
@@ -95,7 +124,8 @@ extension SimulatedCluster {
     private func endConnection(_ stream: SimulatedStream, _ end: Int, _ evidence: GossipMachine.ConnectionOutcome) {
         let process = stream.endpoints[end].process
         guard process >= 0 else { return }
-        let peer = peers[process], connection = stream.endpoints[end].connection
+        let peer = peers[process]
+        let connection = stream.endpoints[end].connection
         peer.handshakes[stream.number] = nil
         guard peer.connections[connection]?.stream === stream else { return }
         submit(.evidence(connection, evidence), peer)
@@ -105,8 +135,12 @@ extension SimulatedCluster {
 
     func submit(_ input: SimulatedPeer.PendingInput, _ peer: SimulatedPeer) {
         guard peer.isUp else { return }
-        if peer.isPaused { return peer.pendingInputs.append(input) }
-        guard peer.maxInputDelay > 0 || !peer.pendingInputs.isEmpty else { return handle(input, at: peer) }
+        if peer.isPaused {
+            return peer.pendingInputs.append(input)
+        }
+        guard peer.maxInputDelay > 0 || !peer.pendingInputs.isEmpty else {
+            return handle(input, at: peer)
+        }
         peer.pendingInputs.append(input)
         peer.busyUntil = max(time, peer.busyUntil) + random.duration(0...max(1, peer.maxInputDelay))
         network.schedule(.slow(process: peer.number), at: peer.busyUntil)
@@ -117,10 +151,14 @@ extension SimulatedCluster {
         guard peer.isUp, peer.isPaused else { return }
         peer.isPaused = false
         let ticksFirst = random.next() & 1 == 0
-        if ticksFirst, let deadline = peer.deadline, deadline <= time { input(.tick, to: peer) }
+        if ticksFirst, let deadline = peer.deadline, deadline <= time {
+            input(.tick, to: peer)
+        }
         let pending = peer.pendingInputs
         peer.pendingInputs.removeAll()
-        for item in pending { handle(item, at: peer) }
+        for item in pending {
+            handle(item, at: peer)
+        }
         peer.wakesAt = nil
         setTimer(of: peer)
     }
@@ -130,9 +168,12 @@ extension SimulatedCluster {
         case .connected(let stream):
             guard stream.endpoints[0].stage == .connected else { return }
             network.send(.hello, bytes: 128, on: stream, from: 0)
-        case .delivered(let payload, let stream, let end): delivered(payload, stream, end, at: peer)
+        case .delivered(let payload, let stream, let end):
+            delivered(payload, stream, end, at: peer)
         case .message(let frame, let stream, let end):
-            if stream.endpoints[end].stage == .established { take(frame, stream, end, at: peer) }
+            if stream.endpoints[end].stage == .established {
+                take(frame, stream, end, at: peer)
+            }
         case .evidence(let connection, let evidence):
             if let (stream, end) = peer.connections[connection] {
                 peer.removeConnection(connection, of: peers[stream.endpoints[1 - end].process].id)
@@ -143,7 +184,8 @@ extension SimulatedCluster {
         case .discovered:
             let answer = discover(for: peer)
             input(.discovered(answer ?? [], failed: answer == nil), to: peer)
-        case .command(let command): input(.command(command), to: peer)
+        case .command(let command):
+            input(.command(command), to: peer)
         }
     }
 
@@ -176,7 +218,8 @@ extension SimulatedCluster {
             peer.accepted += 1
             stream.endpoints[1].connection = GossipMachine.inbound(peer.accepted)
             establish(stream, 1, record, at: peer)
-        case .frame(let frame): take(frame, stream, end, at: peer)
+        case .frame(let frame):
+            take(frame, stream, end, at: peer)
         case .end(let goodbye):
             let connection = stream.endpoints[end].connection
             stream.endpoints[end].stage = .closed
@@ -192,11 +235,17 @@ extension SimulatedCluster {
     }
 
     private func answer(to dialer: SimulatedPeer, by peer: SimulatedPeer) -> HandshakeAnswer {
-        if dialer.isForeign != peer.isForeign { return .foreign(.cluster) }
-        if dialer === peer { return .foreign(.isSelf) }
+        if dialer.isForeign != peer.isForeign {
+            return .foreign(.cluster)
+        }
+        if dialer === peer {
+            return .foreign(.isSelf)
+        }
         let remoteTime = HybridLogicalClock.milliseconds(of: dialer.clock.reading(wallMilliseconds: wallMilliseconds(dialer.seat)))
         let localTime = HybridLogicalClock.milliseconds(of: peer.clock.reading(wallMilliseconds: wallMilliseconds(peer.seat)))
-        if max(remoteTime, localTime) - min(remoteTime, localTime) > 10_000 { return .foreign(.clock) }
+        if max(remoteTime, localTime) - min(remoteTime, localTime) > 10_000 {
+            return .foreign(.clock)
+        }
         return .accepted(peer.machine.me)
     }
 
@@ -211,10 +260,15 @@ extension SimulatedCluster {
     }
 
     private func take(_ frame: [UInt8], _ stream: SimulatedStream, _ end: Int, at peer: SimulatedPeer) {
-        let sender = peers[stream.endpoints[1 - end].process].id, connection = stream.endpoints[end].connection
+        let sender = peers[stream.endpoints[1 - end].process].id
+        let connection = stream.endpoints[end].connection
         let messages = frame.withUnsafeBytes { decoded(UnsafeRawBufferPointer(rebasing: $0.dropFirst(4)), for: peer) }
-        if messages.isEmpty { recordViolation("a frame of peer \(stream.endpoints[1 - end].process) was refused") }
-        for message in messages where peer.isUp { input(.message(message, from: sender, on: connection), to: peer) }
+        if messages.isEmpty {
+            recordViolation("a frame of peer \(stream.endpoints[1 - end].process) was refused")
+        }
+        for message in messages where peer.isUp {
+            input(.message(message, from: sender, on: connection), to: peer)
+        }
     }
 
     /// Advances the peer's clock to the sender's, as the library does, and then decodes the frame. Returns no messages if the frame is
@@ -225,8 +279,14 @@ extension SimulatedCluster {
         }
         var messages: [GossipMessage] = []
         do {
-            try decoder.decode(frame) { if case .gossip(let message) = $0 { messages.append(message) } }
-        } catch { messages.removeAll() }
+            try decoder.decode(frame) {
+                if case .gossip(let message) = $0 {
+                    messages.append(message)
+                }
+            }
+        } catch {
+            messages.removeAll()
+        }
         return messages
     }
 }

@@ -53,7 +53,9 @@ package final class SimulatedCluster {
         network = SimulatedNetwork(seed: seed &* 0x9E37_79B9_7F4A_7C15 &+ 1)
         network.quality = scenario.quality
         random = SeededRandom(seed: seed)
-        for seat in 0..<scenario.peers { prepare(seat) }
+        for seat in 0..<scenario.peers {
+            prepare(seat)
+        }
     }
 
     package static func address(_ seat: Int) -> PeerAddress {
@@ -82,22 +84,34 @@ package final class SimulatedCluster {
     package func start() {
         for seat in 0..<scenario.peers {
             let at = scenario.startSpread > 0 ? random.duration(0...scenario.startSpread) : 0
-            if at == 0 { start(seat: seat) } else { after(at) { $0.start(seat: seat) } }
+            if at == 0 {
+                start(seat: seat)
+            } else {
+                after(at) { $0.start(seat: seat) }
+            }
         }
-        for timed in scenario.faults { after(timed.at - time) { $0.apply(timed.fault) } }
+        for timed in scenario.faults {
+            after(timed.at - time) { $0.apply(timed.fault) }
+        }
     }
 
-    package func advance(by nanoseconds: Int64) { advance(to: time + nanoseconds) }
+    package func advance(by nanoseconds: Int64) {
+        advance(to: time + nanoseconds)
+    }
 
     package func advance(to end: Int64) {
-        while let event = network.next(until: end) { take(event) }
+        while let event = network.next(until: end) {
+            take(event)
+        }
     }
 
     /// Runs until the condition holds, checking it every `step`. Returns the elapsed time, or nil if `limit` is reached first.
     package func advance(upTo limit: Int64, step: Int64 = 10_000_000, until condition: (SimulatedCluster) -> Bool) -> Int64? {
         let begin = time
         while !condition(self) {
-            if time - begin >= limit { return nil }
+            if time - begin >= limit {
+                return nil
+            }
             advance(by: step)
         }
         return time - begin
@@ -109,7 +123,9 @@ package final class SimulatedCluster {
         network.schedule(.action(actions.count - 1), at: time + nanoseconds)
     }
 
-    func runAction(_ number: Int) { actions[number](self) }
+    func runAction(_ number: Int) {
+        actions[number](self)
+    }
 
     // MARK: Processes
 
@@ -118,27 +134,46 @@ package final class SimulatedCluster {
     ///   - original: A process whose identity the new one copies, as on a cloned machine.
     ///   - advertised: The address to advertise. The default is the seat's address.
     @discardableResult package func start(
-        seat: Int, isForeign: Bool = false, name: String? = nil, cloneOf original: Int? = nil, advertised: PeerAddress? = nil
+        seat: Int,
+        isForeign: Bool = false,
+        name: String? = nil,
+        cloneOf original: Int? = nil,
+        advertised: PeerAddress? = nil
     ) -> Int? {
         prepare(seat)
         guard network.hosts[seat].process < 0 else { return nil }
         network.hosts[seat].isLost = false
         let number = peers.count
         var id = PeerID(high: random.next(), low: random.next())
-        if id == .none { id.low = 1 }
-        if let original { id = peers[original].id }
+        if id == .none {
+            id.low = 1
+        }
+        if let original {
+            id = peers[original].id
+        }
         var record = MemberRecord(id: id, address: advertised ?? Self.address(seat))
         // Gossip only carries the version. It is fixed here, so that a new protocol version does not change the golden traces.
         record.versionHigh = 3
         record.name = name ?? "peer-\(seat)"
-        if scenario.zones > 0 { record.zone = "zone-\(seat % scenario.zones)" }
+        if scenario.zones > 0 {
+            record.zone = "zone-\(seat % scenario.zones)"
+        }
         record.hlc = HybridLogicalClock.reading(atMilliseconds: wallMilliseconds(seat))
         do {
             let machine = try GossipMachine(scenario.configuration, me: record, seed: random.next())
             let peer = SimulatedPeer(
-                number: number, seat: seat, record: record, machine: machine, isForeign: isForeign)
+                number: number,
+                seat: seat,
+                record: record,
+                machine: machine,
+                isForeign: isForeign
+            )
             peers.append(peer)
-            if original == nil { numbers[id] = number } else { cloned.insert(id) }
+            if original == nil {
+                numbers[id] = number
+            } else {
+                cloned.insert(id)
+            }
             network.hosts[seat].process = number
             counts.starts += 1
             input(.command(.join), to: peer)
@@ -164,11 +199,25 @@ package final class SimulatedCluster {
     /// The numbers of the running processes, except those that are leaving or belong to another cluster.
     package var present: [Int] { peers.indices.filter { peers[$0].isUp && !peers[$0].hasLeft && !peers[$0].isForeign } }
 
-    package func view(_ number: Int) -> MembershipView { peers[number].machine.snapshot() }
-    package func id(_ number: Int) -> PeerID { peers[number].id }
-    package func seat(_ number: Int) -> Int { peers[number].seat }
-    package func number(of id: PeerID) -> Int? { numbers[id] }
-    package func isPaused(_ number: Int) -> Bool { peers[number].isPaused }
+    package func view(_ number: Int) -> MembershipView {
+        peers[number].machine.snapshot()
+    }
+
+    package func id(_ number: Int) -> PeerID {
+        peers[number].id
+    }
+
+    package func seat(_ number: Int) -> Int {
+        peers[number].seat
+    }
+
+    package func number(of id: PeerID) -> Int? {
+        numbers[id]
+    }
+
+    package func isPaused(_ number: Int) -> Bool {
+        peers[number].isPaused
+    }
 
     /// Whether the cluster has converged. All member tables must have the same digest. Every table must assign slots to all of the
     /// ``present`` processes and to no others.
@@ -183,7 +232,8 @@ package final class SimulatedCluster {
 
     /// Like ``agrees``, but ignores differences in the records of departed members.
     package var placementsAgree: Bool {
-        let present = present, expected = present.map { peers[$0].id }.sorted()
+        let present = present
+        let expected = present.map { peers[$0].id }.sorted()
         return present.allSatisfy { view($0).placed.map(\.id) == expected }
     }
 
@@ -193,7 +243,9 @@ package final class SimulatedCluster {
     }
 
     func recordViolation(_ text: @autoclosure () -> String) {
-        if violations.count < 32 { violations.append("\(time / 1_000) µs: \(text())") }
+        if violations.count < 32 {
+            violations.append("\(time / 1_000) µs: \(text())")
+        }
     }
 }
 
@@ -204,13 +256,19 @@ package struct SimulationCounts: Hashable, Sendable {
     package var messages = 0
     /// The size of the encoded gossip, plus 28 bytes of headers per message.
     package var messageBytes: Int64 = 0
-    package var joined = 0, suspected = 0, refuted = 0, dead = 0, left = 0, returned = 0
+    package var joined = 0
+    package var suspected = 0
+    package var refuted = 0
+    package var dead = 0
+    package var left = 0
+    package var returned = 0
     package var dials = 0
     /// The highest number of concurrent dials by one peer.
     package var dialsMax = 0
     /// Messages that were not sent because there was no connection.
     package var unsent = 0
-    package var faultsApplied = 0, faultsSkipped = 0
+    package var faultsApplied = 0
+    package var faultsSkipped = 0
     /// Processes that restarted with a new identity after detecting a duplicate.
     package var identityChanges = 0
     /// Warnings that a peer's advertised address is unreachable.

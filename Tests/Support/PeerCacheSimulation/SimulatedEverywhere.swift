@@ -33,7 +33,8 @@ package struct SimulatedEverywhere {
         var members: EverywhereMachine.Members?
         /// The time at which each member was first found unreachable.
         var unreachableSince: [PeerID: Int64] = [:]
-        var isAlive = true, isCut = false
+        var isAlive = true
+        var isCut = false
         /// Whether the instance runs an older library version that does not support `Everywhere` values.
         var isOld = false
         /// Whether the instance is still recovering from a partition. The flag is cleared when all member tables have converged.
@@ -41,30 +42,52 @@ package struct SimulatedEverywhere {
         var clock = HybridLogicalClock()
         var clockError: Int64
     }
+
     private struct Value {
-        var version: Int, schema: Int
+        var version: Int
+        var schema: Int
     }
+
     private struct Call {
-        var from: Int, to: Int
-        var stamp: Stamp, digest: UInt64
+        var from: Int
+        var to: Int
+        var stamp: Stamp
+        var digest: UInt64
         /// The ID of an incoming call that is waiting for this call, if any. An incoming call can reveal that the caller has a newer value.
         /// The instance then fetches that value from the caller before it answers.
         var answers: UInt64?
         var isRetry = false
     }
+
     private struct Reload {
-        var peer: Int, number: UInt64, version: Int
+        var peer: Int
+        var number: UInt64
+        var version: Int
     }
-    private enum Reply { case value(Stamp, Value), same(agrees: Bool), unknownMember, unaware, none }
+
+    private enum Reply {
+        case value(Stamp, Value)
+        case same(agrees: Bool)
+        case unknownMember
+        case unaware
+        case none
+    }
+
     private enum Event {
-        case step(Int), gossip(Int), table(to: Int, [PeerID: Int])
-        case request(UInt64), reply(UInt64, Reply), timeout(UInt64)
+        case step(Int)
+        case gossip(Int)
+        case table(to: Int, [PeerID: Int])
+        case request(UInt64)
+        case reply(UInt64, Reply)
+        case timeout(UInt64)
         case loaded(Int, UInt64, Stamp, Int?)
-        case fault, heal
+        case fault
+        case heal
     }
 
     private var random: SeededRandom
-    private let seed: UInt64, mutant: Mutant?
+    private let seed: UInt64
+    private let mutant: Mutant?
     private var queue = EventQueue<Event>()
     private var now: Int64 = 0
     private var peers: [Peer] = []
@@ -84,12 +107,17 @@ package struct SimulatedEverywhere {
     private let quality: LinkQuality
     /// The first failed check, or nil if there is none.
     package private(set) var problem: String?
-    package private(set) var loads = 0, confirmed = 0, kills = 0, cuts = 0
+    package private(set) var loads = 0
+    package private(set) var confirmed = 0
+    package private(set) var kills = 0
+    package private(set) var cuts = 0
     /// How often an instance was killed while its reloaded value had reached only some of the other instances.
     package private(set) var partialReloads = 0
 
     package init(seed: UInt64, mutant: Mutant? = nil) {
-        (self.seed, self.mutant, random) = (seed, mutant, SeededRandom(seed: seed))
+        self.seed = seed
+        self.mutant = mutant
+        random = SeededRandom(seed: seed)
         quality = LinkQuality(lossPercent: seed % 3 == 0 ? 2 : 0)
     }
 
@@ -97,8 +125,12 @@ package struct SimulatedEverywhere {
 
     /// Runs for two minutes with faults, and then for half a minute without faults. Every load fails during the second phase.
     package mutating func run() {
-        for _ in 0..<(2 + random.below(8)) { join() }
-        for index in 1...100 { queue.push(.fault, at: Int64(index) * 1200 * Self.millisecond) }
+        for _ in 0..<(2 + random.below(8)) {
+            join()
+        }
+        for index in 1...100 {
+            queue.push(.fault, at: Int64(index) * 1200 * Self.millisecond)
+        }
         run(until: 121_000 * Self.millisecond)
         isQuiet = true
         heal()
@@ -107,7 +139,9 @@ package struct SimulatedEverywhere {
         if Set(alive.map(\.machine.latestStamp)).count > 1 {
             fail("instances have different values: \(alive.map(\.machine.latestStamp.clock))")
         }
-        if alive.contains(where: { $0.machine.latestStamp == .zero }) { fail("an instance has no value") }
+        if alive.contains(where: { $0.machine.latestStamp == .zero }) {
+            fail("an instance has no value")
+        }
     }
 
     private mutating func run(until end: Int64) {
@@ -118,18 +152,25 @@ package struct SimulatedEverywhere {
         now = end
     }
 
-    private mutating func fail(_ text: String) { problem = problem ?? "\(text) at \(now / Self.millisecond) ms, seed \(seed)" }
+    private mutating func fail(_ text: String) {
+        problem = problem ?? "\(text) at \(now / Self.millisecond) ms, seed \(seed)"
+    }
 
     // MARK: Members
 
     private mutating func join() {
-        let id = PeerID(high: random.next() | 1, low: random.next()), index = peers.count
+        let id = PeerID(high: random.next() | 1, low: random.next())
+        let index = peers.count
         var peer = Peer(
-            id: id, machine: EverywhereMachine(name: "value", refreshMilliseconds: 4_000 + random.below(20_000 as UInt64)),
-            clockError: random.duration(-200...200))
+            id: id,
+            machine: EverywhereMachine(name: "value", refreshMilliseconds: 4_000 + random.below(20_000 as UInt64)),
+            clockError: random.duration(-200...200)
+        )
         peer.table[id] = 0
         peer.isOld = index > 0 && random.below(8) == 0
-        if seed % 4 == 3 { peer.schema = index % 2 }
+        if seed % 4 == 3 {
+            peer.schema = index % 2
+        }
         // The new instance contacts a reachable member, and each learns about the other.
         let known = peers.indices.filter { peers[$0].isAlive && !peers[$0].isCut }
         if !known.isEmpty {
@@ -148,12 +189,15 @@ package struct SimulatedEverywhere {
         one == other || peers[one].isAlive && peers[other].isAlive && !peers[one].isCut && !peers[other].isCut
     }
 
-    private func index(of id: PeerID) -> Int? { indexByID[id] }
+    private func index(of id: PeerID) -> Int? {
+        indexByID[id]
+    }
 
     /// Runs one round of gossip. The peer marks a member as gone if that member has been unreachable for too long. If the peer itself was
     /// reported as gone, it marks itself as present again. Finally, it sends its table to a random member.
     private mutating func gossip(_ index: Int) {
-        let table = peers[index].table, ids = table.keys.sorted()
+        let table = peers[index].table
+        let ids = table.keys.sorted()
         for id in ids where table[id]! % 2 == 0 && id != peers[index].id {
             guard let other = self.index(of: id), !reaches(index, other) else {
                 peers[index].unreachableSince[id] = nil
@@ -162,9 +206,13 @@ package struct SimulatedEverywhere {
             let since = peers[index].unreachableSince[id] ?? now
             peers[index].unreachableSince[id] = since
             // A killed process refuses connections, so it is detected sooner than an unresponsive one.
-            if now - since > (peers[other].isAlive ? 6_000 : 600) * Self.millisecond { peers[index].table[id]! += 1 }
+            if now - since > (peers[other].isAlive ? 6_000 : 600) * Self.millisecond {
+                peers[index].table[id]! += 1
+            }
         }
-        if peers[index].table[peers[index].id]! % 2 == 1 { peers[index].table[peers[index].id]! += 1 }
+        if peers[index].table[peers[index].id]! % 2 == 1 {
+            peers[index].table[peers[index].id]! += 1
+        }
         let others = ids.compactMap { self.index(of: $0) }.filter { $0 != index && peers[$0].isAlive }
         if !others.isEmpty {
             let to = others[random.below(others.count)]
@@ -172,7 +220,9 @@ package struct SimulatedEverywhere {
         }
         let alive = peers.filter(\.isAlive)
         if !alive.contains(where: \.isCut), alive.allSatisfy({ $0.table == alive[0].table }) {
-            for index in peers.indices { peers[index].wasPartitioned = false }
+            for index in peers.indices {
+                peers[index].wasPartitioned = false
+            }
         }
         queue.push(.gossip(index), at: now + random.duration(40...120) * Self.millisecond)
     }
@@ -190,7 +240,8 @@ package struct SimulatedEverywhere {
         let members =
             peer.members
             ?? {
-                let ids = peer.table.keys.sorted(), present = ids.filter { peer.table[$0]! % 2 == 0 }
+                let ids = peer.table.keys.sorted()
+                let present = ids.filter { peer.table[$0]! % 2 == 0 }
                 let digest = ids.reduce(0 as UInt64) { sum, id in
                     withUnsafeBytes(of: (id.high, id.low, UInt64(peer.table[id]!))) { publicHash($0, seed: sum) }
                 }
@@ -208,18 +259,27 @@ package struct SimulatedEverywhere {
         let one = alive[random.below(alive.count)]
         version += 1
         switch random.below(10) {
-        case 0, 1: if alive.count < 12 { join() }
+        case 0, 1:
+            if alive.count < 12 {
+                join()
+            }
         case 2, 3:
             guard alive.count > 2 else { return }
             kill(one)
         case 4 where !alive.contains { peers[$0].isCut }:
-            (peers[one].isCut, peers[one].wasPartitioned) = (true, true)
+            peers[one].isCut = true
+            peers[one].wasPartitioned = true
             cuts += 1
             queue.push(.heal, at: now + random.duration(500...15_000) * Self.millisecond)
         case 5:
-            if alive.count < 12 { for _ in 0..<2 { join() } }
+            if alive.count < 12 {
+                for _ in 0..<2 {
+                    join()
+                }
+            }
             reload(one)
-        default: reload(one)
+        default:
+            reload(one)
         }
     }
 
@@ -228,30 +288,42 @@ package struct SimulatedEverywhere {
         isAwaitingConvergence = true
         defer { isAwaitingConvergence = false }
         reload(one)
-        let number = reloads.last?.number ?? 0, end = now + 700 * Self.millisecond
-        while now < end, lastLoad != (one, number) { run(until: now + Self.millisecond) }
+        let number = reloads.last?.number ?? 0
+        let end = now + 700 * Self.millisecond
+        while now < end, lastLoad != (one, number) {
+            run(until: now + Self.millisecond)
+        }
         run(until: now + random.duration(0...4) * Self.millisecond)
         let updatedCount = peers.filter { $0.isAlive && !$0.isOld && $0.machine.latestStamp == peers[one].machine.latestStamp }.count
         let others = peers.filter { $0.isAlive && !$0.isOld }.count
-        if updatedCount > 1, updatedCount < others { partialReloads += 1 }
+        if updatedCount > 1, updatedCount < others {
+            partialReloads += 1
+        }
         peers[one].isAlive = false
         reloads.removeAll { $0.peer == one }
         kills += 1
         func areEqual() -> Bool {
             Set(
                 peers.filter { $0.isAlive && !$0.isOld && !$0.isCut && !$0.wasPartitioned && $0.machine.latestStamp > .zero }.map(
-                    \.machine.latestStamp)
+                    \.machine.latestStamp
+                )
             ).count
                 < 2
         }
         let deadline = now + 8_000 * Self.millisecond
         while problem == nil, !areEqual() {
-            guard now < deadline else { return fail("instances did not converge after a kill") }
+            guard now < deadline else {
+                return fail("instances did not converge after a kill")
+            }
             run(until: now + 10 * Self.millisecond)
         }
     }
 
-    private mutating func heal() { for index in peers.indices { peers[index].isCut = false } }
+    private mutating func heal() {
+        for index in peers.indices {
+            peers[index].isCut = false
+        }
+    }
 
     private mutating func reload(_ index: Int) {
         reloads.append(Reload(peer: index, number: peers[index].machine.reload(), version: version))
@@ -261,7 +333,8 @@ package struct SimulatedEverywhere {
     /// Checks that no instance still has an older value after a reload has completed. Instances that were partitioned are exempt.
     private mutating func checkReloads() {
         for reload in reloads {
-            let machine = peers[reload.peer].machine, isEverywhere = machine.isEverywhere(reload.number)
+            let machine = peers[reload.peer].machine
+            let isEverywhere = machine.isEverywhere(reload.number)
             guard isEverywhere || machine.hasSucceeded(reload.number) == false else { continue }
             peers[reload.peer].machine.endReload()
             reloads.removeAll { $0.peer == reload.peer && $0.number == reload.number && $0.version == reload.version }
@@ -276,7 +349,9 @@ package struct SimulatedEverywhere {
             where peer.isAlive && !peer.isOld && !peer.wasPartitioned && !peers[reload.peer].wasPartitioned
                 && peer.machine.visibleStamp > .zero
             {
-                if peer.version < reload.version { fail("\(peer.version) is read after a reload of \(reload.version)") }
+                if peer.version < reload.version {
+                    fail("\(peer.version) is read after a reload of \(reload.version)")
+                }
             }
         }
     }
@@ -287,15 +362,19 @@ package struct SimulatedEverywhere {
         Instant(nanoseconds: now, hlc: peers[index].clock.reading(wallMilliseconds: wall(index)))
     }
 
-    private func wall(_ index: Int) -> UInt64 { UInt64(1_000_000 + now / Self.millisecond + peers[index].clockError) }
+    private func wall(_ index: Int) -> UInt64 {
+        UInt64(1_000_000 + now / Self.millisecond + peers[index].clockError)
+    }
 
     private mutating func step(_ index: Int) {
         guard peers[index].isAlive, !peers[index].isOld else { return }
         updateMembers(index)
         for effect in peers[index].machine.step(now: instant(index)) {
             switch effect {
-            case .compare(let other): self.index(of: other).map { call(index, $0) }
-            case .timeOut: fail("a load was abandoned although it would have finished")
+            case .compare(let other):
+                self.index(of: other).map { call(index, $0) }
+            case .timeOut:
+                fail("a load was abandoned although it would have finished")
             case .load(let number):
                 loads += 1
                 let stamp = Stamp(clock: peers[index].clock.tick(wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
@@ -310,7 +389,12 @@ package struct SimulatedEverywhere {
     private mutating func call(_ from: Int, _ to: Int, answers: UInt64? = nil) {
         lastCall += 1
         calls[lastCall] = Call(
-            from: from, to: to, stamp: peers[from].machine.latestStamp, digest: peers[from].machine.digest, answers: answers)
+            from: from,
+            to: to,
+            stamp: peers[from].machine.latestStamp,
+            digest: peers[from].machine.digest,
+            answers: answers
+        )
         send(.request(lastCall), from, to)
         queue.push(.timeout(lastCall), at: now + 2_000 * Self.millisecond)
     }
@@ -319,22 +403,31 @@ package struct SimulatedEverywhere {
         guard reaches(from, to), random.below(100) >= Int(quality.lossPerMillion / 10_000) else { return }
         let delay = quality.delay(&random)
         _ = peers[to].clock.merge(
-            peers[from].clock.reading(wallMilliseconds: wall(from)), wallMilliseconds: wall(to), offsetMillisecondsMax: 10_000)
+            peers[from].clock.reading(wallMilliseconds: wall(from)),
+            wallMilliseconds: wall(to),
+            offsetMillisecondsMax: 10_000
+        )
         queue.push(event, at: now + delay)
     }
 
     private mutating func handleRequest(_ id: UInt64) {
         guard let call = calls[id], peers[call.to].isAlive else { return }
-        guard !peers[call.to].isOld else { return send(.reply(id, .unaware), call.to, call.from) }
+        guard !peers[call.to].isOld else {
+            return send(.reply(id, .unaware), call.to, call.from)
+        }
         updateMembers(call.to)
-        let stamp = peers[call.to].machine.latestStamp, value = Reply.value(stamp, peers[call.to].sharedValue)
+        let stamp = peers[call.to].machine.latestStamp
+        let value = Reply.value(stamp, peers[call.to].sharedValue)
         switch peers[call.to].machine.handleComparison(by: peers[call.from].id, call.stamp, digest: call.digest) {
-        case .newer: send(.reply(id, value), call.to, call.from)
-        case .behind where call.isRetry: send(.reply(id, .none), call.to, call.from)
+        case .newer:
+            send(.reply(id, value), call.to, call.from)
+        case .behind where call.isRetry:
+            send(.reply(id, .none), call.to, call.from)
         case .behind:
             calls[id]?.isRetry = true
             self.call(call.to, call.from, answers: id)
-        case .same(let agrees): send(.reply(id, .same(agrees: agrees || mutant == .confirmsToAll)), call.to, call.from)
+        case .same(let agrees):
+            send(.reply(id, .same(agrees: agrees || mutant == .confirmsToAll)), call.to, call.from)
         case .unknownMember:
             send(.reply(id, mutant == .answersNonMembers && stamp > call.stamp ? value : .unknownMember), call.to, call.from)
         }
@@ -347,12 +440,18 @@ package struct SimulatedEverywhere {
         case .value(let stamp, let value):
             accept(call.from, stamp, value)
             answer = .noNewerValue
-        case .same(let agrees): answer = agrees ? .has(call.stamp) : .membersDiffer
-        case .unknownMember: answer = .unknownMember
-        case .unaware: answer = .notRegistered
-        case .none: answer = .none
+        case .same(let agrees):
+            answer = agrees ? .has(call.stamp) : .membersDiffer
+        case .unknownMember:
+            answer = .unknownMember
+        case .unaware:
+            answer = .notRegistered
+        case .none:
+            answer = .none
         }
-        if let next = call.answers { return handleRequest(next) }
+        if let next = call.answers {
+            return handleRequest(next)
+        }
         peers[call.from].machine.answered(by: peers[call.to].id, answer, now: instant(call.from))
         step(call.from)
     }
@@ -362,7 +461,9 @@ package struct SimulatedEverywhere {
         guard peers[index].machine.accept(stamp, isComplete: value.schema == peers[index].schema) else { return }
         peers[index].sharedValue = value
         guard peers[index].machine.visibleStamp == stamp else { return }
-        if value.schema != peers[index].schema { fail("readers see a value with a different schema") }
+        if value.schema != peers[index].schema {
+            fail("readers see a value with a different schema")
+        }
         recordVisible(index, stamp, value.version, previous: before)
     }
 
@@ -379,27 +480,43 @@ package struct SimulatedEverywhere {
         switch event {
         case .step(let index):
             step(index)
-            if peers[index].isAlive { queue.push(.step(index), at: now + 100 * Self.millisecond) }
-        case .gossip(let index): if peers[index].isAlive { gossip(index) }
-        case .table(let to, let table): if table != peers[to].table { merge(table, to) }
-        case .request(let id): handleRequest(id)
-        case .reply(let id, let reply): handleReply(id, reply)
-        case .timeout(let id): handleReply(id, .none)
+            if peers[index].isAlive {
+                queue.push(.step(index), at: now + 100 * Self.millisecond)
+            }
+        case .gossip(let index):
+            if peers[index].isAlive {
+                gossip(index)
+            }
+        case .table(let to, let table):
+            if table != peers[to].table {
+                merge(table, to)
+            }
+        case .request(let id):
+            handleRequest(id)
+        case .reply(let id, let reply):
+            handleReply(id, reply)
+        case .timeout(let id):
+            handleReply(id, .none)
         case .loaded(let index, let number, let stamp, let version):
             guard peers[index].isAlive else { return }
             let before = peers[index].machine.visibleStamp
             switch (peers[index].machine.loaded(number, under: version == nil ? nil : stamp, now: instant(index)), version) {
-            case (.obsolete, _): return
-            case (.shared, let version?): accept(index, stamp, Value(version: version, schema: peers[index].schema))
-            case (.local, let version?): recordVisible(index, stamp, version, previous: before)
+            case (.obsolete, _):
+                return
+            case (.shared, let version?):
+                accept(index, stamp, Value(version: version, schema: peers[index].schema))
+            case (.local, let version?):
+                recordVisible(index, stamp, version, previous: before)
             default:
                 guard peers[index].machine.fallBackToIncomplete() else { break }
                 recordVisible(index, peers[index].machine.latestStamp, peers[index].sharedValue.version, previous: before)
             }
             lastLoad = (index, number)
             step(index)
-        case .fault: fault()
-        case .heal: heal()
+        case .fault:
+            fault()
+        case .heal:
+            heal()
         }
     }
 }

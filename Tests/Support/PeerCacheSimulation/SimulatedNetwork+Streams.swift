@@ -12,7 +12,8 @@ extension SimulatedNetwork {
 
     /// Writes a payload to the socket at `end`.
     func send(_ payload: StreamPayload, bytes: Int, on stream: SimulatedStream, from end: Int) {
-        let local = stream.endpoints[end].host, remote = stream.endpoints[1 - end].host
+        let local = stream.endpoints[end].host
+        let remote = stream.endpoints[1 - end].host
         if stream.endpoints[end].sender.isIdle, quality.isLossless, !isCut(from: local, to: remote), !isCut(from: remote, to: local) {
             let count = Int64(max(1, (bytes + StreamSender.segmentBytes - 1) / StreamSender.segmentBytes))
             wireBytes += Int64(bytes + Self.recordBytes) + count * Int64(Self.headerBytes)
@@ -28,7 +29,9 @@ extension SimulatedNetwork {
     func abort(_ stream: SimulatedStream, end: Int) {
         guard stream.endpoints[end].stage != .closed else { return }
         stream.endpoints[end].stage = .closed
-        if stream.endpoints[1 - end].host >= 0 { transmit(.reset, stream, to: 1 - end) }
+        if stream.endpoints[1 - end].host >= 0 {
+            transmit(.reset, stream, to: 1 - end)
+        }
     }
 
     // MARK: Packets
@@ -40,12 +43,17 @@ extension SimulatedNetwork {
     }
 
     private func transmit(_ packet: Packet, _ stream: SimulatedStream, to end: Int) {
-        let from = stream.endpoints[1 - end].host, to = stream.endpoints[end].host
+        let from = stream.endpoints[1 - end].host
+        let to = stream.endpoints[end].host
         countPacket()
         wireBytes += Int64(Self.headerBytes)
-        if case .data(_, _, let bytes) = packet { wireBytes += Int64(bytes) }
+        if case .data(_, _, let bytes) = packet {
+            wireBytes += Int64(bytes)
+        }
         stream.endpoints[1 - end].receiver.acknowledgeAt = nil
-        if to < 0 || loses(from: from, to: to) { return }
+        if to < 0 || loses(from: from, to: to) {
+            return
+        }
         let receiver = stream.endpoints[1 - end].receiver
         push(.packet(packet, stream, to: end, below: receiver.expected, sacked: receiver.sacked), at: arrival(stream, end))
     }
@@ -56,7 +64,10 @@ extension SimulatedNetwork {
             transmit(.data(number: number, segment.payload, bytes: segment.bytes), stream, to: 1 - end)
         }
         stream.endpoints[end].sender.arm(time)
-        guard let due = stream.endpoints[end].sender.timer else { return stream.endpoints[end].timerSetFor = nil }
+        guard let due = stream.endpoints[end].sender.timer else {
+            stream.endpoints[end].timerSetFor = nil
+            return
+        }
         if stream.endpoints[end].timerSetFor != due.at {
             stream.endpoints[end].timerSetFor = due.at
             push(.senderTimer(stream, end: end, at: due.at), at: due.at)
@@ -81,12 +92,17 @@ extension SimulatedNetwork {
 
     func handle(_ occurrence: QueuedEvent) {
         switch occurrence {
-        case .timer(let timer): report(.timer(timer))
+        case .timer(let timer):
+            report(.timer(timer))
         case .message(let frame, let stream, let end):
-            if !hosts[stream.endpoints[end].host].isLost { report(.message(frame, stream, end: end)) }
+            if !hosts[stream.endpoints[end].host].isLost {
+                report(.message(frame, stream, end: end))
+            }
         case .direct(let payload, let stream, let end):
             guard !hosts[stream.endpoints[end].host].isLost else { return }
-            guard isOpen(stream, end) else { return refuseData(stream, end) }
+            guard isOpen(stream, end) else {
+                return refuseData(stream, end)
+            }
             accountForDelayedAck(stream, end, isSending: false)
             report(.delivered(payload, stream, end: end))
         case .packet(let packet, let stream, let end, let below, let sacked):
@@ -97,7 +113,9 @@ extension SimulatedNetwork {
             stream.endpoints[end].timerSetFor = nil
             senderTimedOut(stream, end)
         case .acknowledge(let stream, let end, let at):
-            if stream.endpoints[end].receiver.acknowledgeAt == at { transmit(.ack, stream, to: 1 - end) }
+            if stream.endpoints[end].receiver.acknowledgeAt == at {
+                transmit(.ack, stream, to: 1 - end)
+            }
         case .retransmitSyn(let stream, let wait):
             guard stream.endpoints[0].stage == .dialling else { return }
             transmit(.syn, stream, to: 1)
@@ -107,7 +125,9 @@ extension SimulatedNetwork {
 
     /// Answers data for a closed socket with a reset. A proxy that accepted the connection for a dead process does not respond.
     private func refuseData(_ stream: SimulatedStream, _ end: Int) {
-        if stream.endpoints[end].stage != .none { transmit(.reset, stream, to: 1 - end) }
+        if stream.endpoints[end].stage != .none {
+            transmit(.reset, stream, to: 1 - end)
+        }
     }
 
     /// Whether the end has a socket that accepts data.
@@ -121,7 +141,9 @@ extension SimulatedNetwork {
             let wasOpen = isOpen(stream, end)
             stream.endpoints[end].sender = StreamSender()
             stream.endpoints[end].stage = .closed
-            if wasOpen { report(.expired(stream, end: end)) }
+            if wasOpen {
+                report(.expired(stream, end: end))
+            }
             return
         }
         if let (number, segment) = stream.endpoints[end].sender.timedOut(time) {
@@ -132,14 +154,17 @@ extension SimulatedNetwork {
 
     private func arrived(_ packet: Packet, _ stream: SimulatedStream, _ end: Int, below: Int, sacked: [Int]) {
         switch packet {
-        case .syn: return handleSyn(stream)
+        case .syn:
+            return handleSyn(stream)
         case .synAck:
             switch stream.endpoints[0].stage {
             case .dialling:
                 stream.endpoints[0].stage = .connected
                 report(.connected(stream))
-            case .closed: transmit(.reset, stream, to: 1)
-            default: break
+            case .closed:
+                transmit(.reset, stream, to: 1)
+            default:
+                break
             }
             return
         case .reset:
@@ -149,13 +174,18 @@ extension SimulatedNetwork {
             guard isOpen(stream, end) else { return }
             stream.endpoints[end].stage = .closed
             return report(end == 0 && stage != .established ? .refused(stream) : .reset(stream, end: end))
-        case .data, .ack: break
+        case .data, .ack:
+            break
         }
         stream.endpoints[end].sender.acknowledged(below: below, sacked: sacked, time)
         if case .data(let number, let payload, _) = packet {
-            guard isOpen(stream, end) else { return refuseData(stream, end) }
+            guard isOpen(stream, end) else {
+                return refuseData(stream, end)
+            }
             let (ready, isUrgent) = stream.endpoints[end].receiver.receive(number, payload)
-            for payload in ready { report(.delivered(payload, stream, end: end)) }
+            for payload in ready {
+                report(.delivered(payload, stream, end: end))
+            }
             if isUrgent {
                 transmit(.ack, stream, to: 1 - end)
             } else if stream.endpoints[end].receiver.acknowledgeAt == nil {
@@ -169,19 +199,24 @@ extension SimulatedNetwork {
 
     /// Handles a SYN at the listening host.
     private func handleSyn(_ stream: SimulatedStream) {
-        let local = stream.endpoints[1].host, from = stream.endpoints[0].host
+        let local = stream.endpoints[1].host
+        let from = stream.endpoints[0].host
         switch stream.endpoints[1].stage {
         case .none:
             let host = hosts[local]
-            if host.refusesInbound || host.refusedHosts.contains(from) { return transmit(.reset, stream, to: 0) }
+            if host.refusesInbound || host.refusedHosts.contains(from) {
+                return transmit(.reset, stream, to: 0)
+            }
             guard host.process >= 0 else {
                 return host.acceptsForDead ? transmit(.synAck, stream, to: 0) : transmit(.reset, stream, to: 0)
             }
             stream.endpoints[1].stage = .connected
             stream.endpoints[1].process = host.process
             transmit(.synAck, stream, to: 0)
-        case .connected: transmit(.synAck, stream, to: 0)
-        default: break
+        case .connected:
+            transmit(.synAck, stream, to: 0)
+        default:
+            break
         }
     }
 }

@@ -20,6 +20,7 @@ final class SimulatedNetwork {
         case message([UInt8], SimulatedStream, end: Int)
         case timer(Timer)
     }
+
     /// Events that the cluster simulator schedules for itself.
     enum Timer {
         case wake(process: Int, at: Int64)
@@ -31,6 +32,7 @@ final class SimulatedNetwork {
         /// Runs the caller's action with this number.
         case action(Int)
     }
+
     /// The behaviour of a host's kernel and of a proxy in front of it, independent of the process that runs there.
     struct Host {
         /// Whether the host drops all inbound and outbound packets.
@@ -46,6 +48,7 @@ final class SimulatedNetwork {
         /// The offset of the wall clock, in milliseconds.
         var clockOffset: Int64 = 0
     }
+
     enum Packet {
         case syn
         case synAck
@@ -53,6 +56,7 @@ final class SimulatedNetwork {
         case ack
         case reset
     }
+
     enum QueuedEvent {
         case packet(Packet, SimulatedStream, to: Int, below: Int, sacked: [Int])
         /// Delivers a payload without sequence numbers or an acknowledgement. This shortcut is used for an idle stream on a lossless link.
@@ -66,7 +70,8 @@ final class SimulatedNetwork {
 
     /// `headerBytes` is the size of each packet's IP and TCP headers, including timestamps. `recordBytes` is the overhead that TLS and the
     /// length prefix add to each payload.
-    static let headerBytes = 52, recordBytes = 26
+    static let headerBytes = 52
+    static let recordBytes = 26
     /// The size of the IP and UDP headers. The simulator adds it to each message's size, so that its traffic figures are comparable with
     /// those of other gossip libraries.
     static let messageOverhead = 28
@@ -90,14 +95,18 @@ final class SimulatedNetwork {
     /// One queue entry can produce several events. This array holds the events that the caller has not consumed yet, in reverse order.
     private var pending: [ProcessEvent] = []
 
-    init(seed: UInt64) { random = SeededRandom(seed: seed) }
+    init(seed: UInt64) {
+        random = SeededRandom(seed: seed)
+    }
 
     // MARK: Time
 
     /// Returns the next event up to the time `end`. If there is none, it advances the clock to `end` and returns nil.
     func next(until end: Int64) -> ProcessEvent? {
         while true {
-            if let processEvent = pending.popLast() { return processEvent }
+            if let processEvent = pending.popLast() {
+                return processEvent
+            }
             guard let due = queue.nextTime, due <= end, let entry = queue.pop() else {
                 time = max(time, end)
                 return nil
@@ -105,32 +114,50 @@ final class SimulatedNetwork {
             time = max(time, entry.time)
             events += 1
             handle(entry.payload)
-            if pending.count > 1 { pending.reverse() }
+            if pending.count > 1 {
+                pending.reverse()
+            }
         }
     }
 
-    func schedule(_ timer: Timer, at time: Int64) { queue.push(.timer(timer), at: max(time, self.time)) }
+    func schedule(_ timer: Timer, at time: Int64) {
+        queue.push(.timer(timer), at: max(time, self.time))
+    }
 
-    func push(_ occurrence: QueuedEvent, at time: Int64) { queue.push(occurrence, at: time) }
+    func push(_ occurrence: QueuedEvent, at time: Int64) {
+        queue.push(occurrence, at: time)
+    }
 
-    func report(_ processEvent: ProcessEvent) { pending.append(processEvent) }
+    func report(_ processEvent: ProcessEvent) {
+        pending.append(processEvent)
+    }
 
     // MARK: Links
 
     func isCut(from: Int, to: Int) -> Bool {
-        if from < 0 || to < 0 || hosts[from].isLost || hosts[to].isLost { return true }
-        if from < sides.count, to < sides.count, sides[from] != sides[to] { return true }
+        if from < 0 || to < 0 || hosts[from].isLost || hosts[to].isLost {
+            return true
+        }
+        if from < sides.count, to < sides.count, sides[from] != sides[to] {
+            return true
+        }
         return !cuts.isEmpty && cuts.contains(Self.pair(from, to))
     }
 
-    static func pair(_ from: Int, _ to: Int) -> UInt64 { UInt64(from) << 32 | UInt64(to) }
+    static func pair(_ from: Int, _ to: Int) -> UInt64 {
+        UInt64(from) << 32 | UInt64(to)
+    }
 
     /// Decides whether a packet that is sent now is lost.
     func loses(from: Int, to: Int) -> Bool {
-        if isCut(from: from, to: to) || random.happens(perMillion: quality.lossPerMillion) { return true }
+        if isCut(from: from, to: to) || random.happens(perMillion: quality.lossPerMillion) {
+            return true
+        }
         guard quality.burstsPerMillion > 0 else { return false }
         let pair = Self.pair(from, to)
-        if let end = burstEnds[pair], time < end { return true }
+        if let end = burstEnds[pair], time < end {
+            return true
+        }
         guard random.happens(perMillion: quality.burstsPerMillion) else { return false }
         burstEnds[pair] = time + random.exponential(mean: quality.burstLength)
         return true
@@ -141,11 +168,16 @@ final class SimulatedNetwork {
     /// Sends a frame as a datagram, which may be lost, reordered or duplicated.
     func sendMessage(_ frame: [UInt8], _ stream: SimulatedStream, to end: Int) {
         wireBytes += Int64(frame.count + Self.messageOverhead)
-        let from = stream.endpoints[1 - end].host, to = stream.endpoints[end].host
+        let from = stream.endpoints[1 - end].host
+        let to = stream.endpoints[end].host
         for copy in 0..<2 {
-            if copy == 1, !random.happens(perMillion: quality.duplicatesPerMillion) { break }
+            if copy == 1, !random.happens(perMillion: quality.duplicatesPerMillion) {
+                break
+            }
             packets += 1
-            if loses(from: from, to: to) { continue }
+            if loses(from: from, to: to) {
+                continue
+            }
             push(.message(frame, stream, to: end), at: time + quality.delay(&random))
         }
     }
@@ -155,5 +187,7 @@ final class SimulatedNetwork {
         return SimulatedStream(number: streamCount, from: host)
     }
 
-    func countPacket() { packets += 1 }
+    func countPacket() {
+        packets += 1
+    }
 }

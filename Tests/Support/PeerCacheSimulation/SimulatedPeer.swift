@@ -12,6 +12,7 @@ final class SimulatedPeer {
         case discovered
         case command(GossipMachine.Command)
     }
+
     let number: Int
     let seat: Int
     let id: PeerID
@@ -60,7 +61,9 @@ final class SimulatedPeer {
         connections[connection] = nil
         guard let peer else { return }
         byPeer[peer]?.removeAll { $0 == connection }
-        if byPeer[peer]?.isEmpty == true { byPeer[peer] = nil }
+        if byPeer[peer]?.isEmpty == true {
+            byPeer[peer] = nil
+        }
     }
 }
 

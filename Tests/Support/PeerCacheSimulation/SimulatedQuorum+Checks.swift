@@ -5,7 +5,9 @@ extension SimulatedQuorum {
     mutating func checkEnd() {
         checkHistories()
         let nonVoting = peers.filter(\.isAlive).reduce(0) { $0 + $1.machine.nonVotingCount }
-        if nonVoting == 0 || problem != nil { return }
+        if nonVoting == 0 || problem != nil {
+            return
+        }
         statistics.nonVotingRuns += 1
         // Slots must become available again unless too many voters crashed. How many crashes are tolerable depends on the number of voters,
         // so compute that limit for every member table of the run.

@@ -23,7 +23,8 @@ extension SimulatedQuorum {
 
     mutating func learn(_ index: Int, _ version: Int) {
         guard peers[index].isAlive, version > peers[index].version else { return }
-        (peers[index].version, peers[index].source) = (version, nil)
+        peers[index].version = version
+        peers[index].source = nil
         let table = tables[version]
         let digest = scenario.mutant == .idWithoutHistory ? table.members.reduce(0) { $0 | 1 << UInt64($1) } : table.digest
         let placement = placements.placement(of: table.members, digest: digest)
@@ -50,13 +51,19 @@ extension SimulatedQuorum {
         } else if scenario.splits, choice < 3, alive.count > 2 {
             // Partition the network. Each side soon gets its own member table.
             statistics.splits += 1
-            for index in alive { side[index] = Int.random(in: 0..<2, using: &random) }
+            for index in alive {
+                side[index] = Int.random(in: 0..<2, using: &random)
+            }
             for part in 0..<2 {
                 let members = alive.filter { side[$0] == part }
-                if !members.isEmpty { publish(members, spread: 20) }
+                if !members.isEmpty {
+                    publish(members, spread: 20)
+                }
             }
         } else if scenario.splits, choice == 3 {
-            for index in alive { side[index] = 0 }
+            for index in alive {
+                side[index] = 0
+            }
             publish(alive, spread: 20)
         } else if scenario.splits, choice < 6, alive.count > scenario.quorumSizes.copies {
             // Some peers declare the other peers dead. Those other peers remain reachable, and are not told that they were declared dead.
@@ -65,7 +72,9 @@ extension SimulatedQuorum {
         } else if scenario.splits {
             // Declare a peer dead and let it rejoin.
             let others = alive.filter { $0 != victim && side[$0] == side[victim] }
-            if !others.isEmpty { publish(others, spread: 15) }
+            if !others.isEmpty {
+                publish(others, spread: 15)
+            }
             publish(alive.filter { side[$0] == side[victim] }, spread: 40)
         }
     }
@@ -79,7 +88,9 @@ extension SimulatedQuorum {
 
     mutating func heal() {
         isHealed = true
-        for index in side.indices { side[index] = 0 }
+        for index in side.indices {
+            side[index] = 0
+        }
         trace?("\(now / 1_000) healed")
         publish(peers.indices.filter { peers[$0].isAlive }, spread: 5)
     }

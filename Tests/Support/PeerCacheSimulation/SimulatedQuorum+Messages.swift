@@ -6,11 +6,17 @@ internal import PeerCacheTestTools
 extension SimulatedQuorum {
     /// Sends a message, which may be lost, duplicated or reordered as the scenario specifies.
     mutating func send(_ from: Int, _ to: Int, _ message: Message) {
-        if isScripted { return inFlight.append(.init(from: from, to: to, message: message)) }
-        if to == from { return schedule(.deliver(from: from, to: to, message), at: now + 1_000) }
+        if isScripted {
+            return inFlight.append(.init(from: from, to: to, message: message))
+        }
+        if to == from {
+            return schedule(.deliver(from: from, to: to, message), at: now + 1_000)
+        }
         let isLost = !isHealed && Int.random(in: 0..<1_000, using: &random) < scenario.lost
         let copies = !isHealed && Int.random(in: 0..<1_000, using: &random) < scenario.duplicated ? 2 : 1
-        if isLost || side[from] != side[to] || !peers[to].isAlive { return handleLostMessage(from, to, message) }
+        if isLost || side[from] != side[to] || !peers[to].isAlive {
+            return handleLostMessage(from, to, message)
+        }
         for _ in 0..<copies {
             // Most messages are fast, but some arrive long after their operation has finished.
             let isSlow = !isHealed && Int.random(in: 0..<1_000, using: &random) < scenario.slow
@@ -22,30 +28,56 @@ extension SimulatedQuorum {
     mutating func handleLostMessage(_ from: Int, _ to: Int, _ message: Message) {
         let (requester, id): (Int, VoterMachine.CallID)
         switch message {
-        case .sealed(let call, _), .transferBatch(let call, _, _): (requester, id) = (to, call)
-        case .seal(let call, _), .pull(let call, _): (requester, id) = (from, call)
-        default: return
+        case .sealed(let call, _), .transferBatch(let call, _, _):
+            requester = to
+            id = call
+        case .seal(let call, _), .pull(let call, _):
+            requester = from
+            id = call
+        default:
+            return
         }
-        if isScripted { noResponse(requester, id) } else { schedule(.noResponse(requester, id), at: now + 20_000_000) }
+        if isScripted {
+            noResponse(requester, id)
+        } else {
+            schedule(.noResponse(requester, id), at: now + 20_000_000)
+        }
     }
 
-    mutating func noResponse(_ index: Int, _ id: VoterMachine.CallID) { if peers[index].isAlive { step(index, .answered(id, .none)) } }
+    mutating func noResponse(_ index: Int, _ id: VoterMachine.CallID) {
+        if peers[index].isAlive {
+            step(index, .answered(id, .none))
+        }
+    }
 
     mutating func deliver(_ message: Message, from: Int, to: Int) {
-        guard peers[to].isAlive else { return handleLostMessage(from, to, message) }
+        guard peers[to].isAlive else {
+            return handleLostMessage(from, to, message)
+        }
         _ = peers[to].clock.merge(reading(from), wallMilliseconds: wall(to), offsetMillisecondsMax: 10_000)
         switch message {
-        case .seal(let id, let bytes): send(to, from, .sealed(id, answer(to, bytes, from: from)))
-        case .sealed(let id, let bytes): sealed(to, id, bytes)
-        case .pull(let id, let pull): send(to, from, .transferBatch(id, pull, page(to, pull)))
-        case .transferBatch(let id, let pull, let bytes): handleTransferBatch(to, from: from, id, pull, bytes)
-        case .query(let attempt, let wantsValue): handleQuery(to, attempt, wantsValue: wantsValue)
-        case .queryResponse(let attempt, let answer, let value): handleQueryResponse(attempt, answer, value: value)
-        case .apply(let attempt, let stamp, let content): apply(to, attempt, stamp, content)
-        case .applied(let attempt, let stamp, let result): applied(attempt, stamp, result)
-        case .compare(let pull): send(to, from, .compared(pull, page(to, pull)))
-        case .compared(let pull, let bytes): handleComparison(to, with: from, pull, batch: bytes)
-        case .repairEntry(let key, let stamp, let content): shipped(to, key: key, stamp, content)
+        case .seal(let id, let bytes):
+            send(to, from, .sealed(id, answer(to, bytes, from: from)))
+        case .sealed(let id, let bytes):
+            sealed(to, id, bytes)
+        case .pull(let id, let pull):
+            send(to, from, .transferBatch(id, pull, page(to, pull)))
+        case .transferBatch(let id, let pull, let bytes):
+            handleTransferBatch(to, from: from, id, pull, bytes)
+        case .query(let attempt, let wantsValue):
+            handleQuery(to, attempt, wantsValue: wantsValue)
+        case .queryResponse(let attempt, let answer, let value):
+            handleQueryResponse(attempt, answer, value: value)
+        case .apply(let attempt, let stamp, let content):
+            apply(to, attempt, stamp, content)
+        case .applied(let attempt, let stamp, let result):
+            applied(attempt, stamp, result)
+        case .compare(let pull):
+            send(to, from, .compared(pull, page(to, pull)))
+        case .compared(let pull, let bytes):
+            handleComparison(to, with: from, pull, batch: bytes)
+        case .repairEntry(let key, let stamp, let content):
+            shipped(to, key: key, stamp, content)
         }
     }
 

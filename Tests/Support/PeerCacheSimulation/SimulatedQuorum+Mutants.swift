@@ -12,16 +12,20 @@ extension SimulatedQuorum {
         // The seal quorum cannot be set directly, because it is derived from the read and write quorums. Raising both of those to at least
         // a majority makes the seal quorum a simple majority. Never lower either of them, because that would inject a different bug.
         let majority = sizes.copies / 2 + 1
-        (sizes.readFrom, sizes.ackedBy) = (max(sizes.readFrom, majority), max(sizes.ackedBy, majority))
+        sizes.readFrom = max(sizes.readFrom, majority)
+        sizes.ackedBy = max(sizes.ackedBy, majority)
         return sizes
     }
 
     /// Whether a peer takes part in reads and writes of a slot.
     mutating func votes(_ index: Int, on slot: Slot) -> Bool {
         switch scenario.mutant {
-        case .votesAtOnce: peers[index].machine.assignedSlots.contains(slot)
-        case .placementCheckOnly: peers[index].machine.assignedSlots.contains(slot) && isPlacementAgreed(index, slot)
-        default: peers[index].machine.voting.contains(slot)
+        case .votesAtOnce:
+            peers[index].machine.assignedSlots.contains(slot)
+        case .placementCheckOnly:
+            peers[index].machine.assignedSlots.contains(slot) && isPlacementAgreed(index, slot)
+        default:
+            peers[index].machine.voting.contains(slot)
         }
     }
 
@@ -33,9 +37,12 @@ extension SimulatedQuorum {
             peers.firstIndex { $0.id == id && $0.isAlive && $0.machine.placement.digest == placement.digest }
         }
         guard others.count >= scenario.quorumSizes.votersMin else { return false }
-        if peers[index].mergedPlacement == placement.digest { return true }
+        if peers[index].mergedPlacement == placement.digest {
+            return true
+        }
         peers[index].mergedPlacement = placement.digest
-        let pull = PullRequest(slots: [slot], bucket: 0), context = context(index)
+        let pull = PullRequest(slots: [slot], bucket: 0)
+        let context = context(index)
         for page in others.filter({ $0 != index }).compactMap({ page($0, pull) }) {
             _ = page.withUnsafeBytes { try? peers[index].store.merge($0, request: pull, isPossiblyStale: true, context) }
         }
@@ -46,18 +53,22 @@ extension SimulatedQuorum {
     /// batch was merged.
     mutating func mergesBatch(_ index: Int, from other: Int) -> Bool {
         switch scenario.mutant {
-        case .votesAtOnce: return false
+        case .votesAtOnce:
+            return false
         case .syncFromOne:
             let source = peers[index].source ?? other
             peers[index].source = source
             return source == other
-        default: return true
+        default:
+            return true
         }
     }
 
     /// Returns a peer's response to a seal.
     mutating func answer(_ index: Int, _ seal: Seal) -> SealResponse? {
-        guard scenario.mutant == .openListsKept else { return peers[index].machine.answer(seal) }
+        guard scenario.mutant == .openListsKept else {
+            return peers[index].machine.answer(seal)
+        }
         var machine = peers[index].machine  // Answer from a copy, so that the seal is not recorded.
         return machine.answer(seal)
     }

@@ -6,7 +6,8 @@ internal import PeerCacheTestTools
 /// Simulates the callers of a strict cache, using the library's `QuorumRead` and `QuorumWrite`.
 extension SimulatedQuorum {
     enum Work: Sendable {
-        case write(Int?), read
+        case write(Int?)
+        case read
         /// A read that runs a loader if it misses.
         case load
     }
@@ -62,11 +63,18 @@ extension SimulatedQuorum {
         let key = operations[id].key
         if case .write(let value) = operations[id].work {
             // Allow only one writer per key at a time, so that the row versions are ordered.
-            if scenario.loads, isBeingWritten[key] { return operations[id].isDiscarded = true }
+            if scenario.loads, isBeingWritten[key] {
+                operations[id].isDiscarded = true
+                return
+            }
             operations[id].work = .write(value == nil ? nil : (rows[key] + 1) * 64)
         }
-        if Int.random(in: 0..<1_000, using: &random) < scenario.evictions { evict() }
-        if scenario.repairs > 0, Int.random(in: 0..<1_000, using: &random) < scenario.repairs { repair() }
+        if Int.random(in: 0..<1_000, using: &random) < scenario.evictions {
+            evict()
+        }
+        if scenario.repairs > 0, Int.random(in: 0..<1_000, using: &random) < scenario.repairs {
+            repair()
+        }
         begin(id, at: caller)
     }
 
@@ -89,7 +97,8 @@ extension SimulatedQuorum {
 
     mutating func startAttempt(_ id: OperationID) {
         guard operations[id].ended == nil, !operations[id].isDiscarded, peers[operations[id].caller].isAlive else { return }
-        let (caller, key) = (operations[id].caller, operations[id].key)
+        let caller = operations[id].caller
+        let key = operations[id].key
         let placement = peers[caller].machine.placement
         let list = placement.peers(of: keys[key].id.slot, copies: scenario.quorumSizes.copies)
         operations[id].attempt += 1
@@ -97,9 +106,12 @@ extension SimulatedQuorum {
         operations[id].voters = list.compactMap { id in peers.firstIndex { $0.id == id } }
         operations[id].values = [:]
         var existingStamp = operations[id].stamp
-        if scenario.mutant == .restampOnRefusal { existingStamp = nil }
+        if scenario.mutant == .restampOnRefusal {
+            existingStamp = nil
+        }
         switch operations[id].work {
-        case .read, .load: operations[id].progress = .reading(QuorumRead(scenario.quorumSizes, voters: list.count))
+        case .read, .load:
+            operations[id].progress = .reading(QuorumRead(scenario.quorumSizes, voters: list.count))
         case .write:
             if scenario.mutant == .onePhaseStamp, existingStamp == nil {
                 existingStamp = makeStamp(caller, above: latestKnownStamp(caller, key))
@@ -113,7 +125,9 @@ extension SimulatedQuorum {
 
     mutating func timedOut(_ id: OperationID, _ attempt: Int, isLast: Bool) {
         guard operations[id].ended == nil, !operations[id].isDiscarded else { return }
-        if isLast { return giveUp(id) }
+        if isLast {
+            return giveUp(id)
+        }
         guard operations[id].attempt == attempt, peers[operations[id].caller].isAlive else { return }
         // A voter is slow, so query all of them. If that does not help either, restart the operation.
         queryRemainingVoters(id)
@@ -134,20 +148,30 @@ extension SimulatedQuorum {
             let more = write.queryRemainingVoters()
             operations[id].progress = .leasing(write, lease: lease)
             query(id, more)
-        case .idle, .loading: break
+        case .idle, .loading:
+            break
         }
     }
 
     mutating func giveUp(_ id: OperationID) {
         switch operations[id].work {
-        case .read, .load: operations[id].isDiscarded = true
+        case .read, .load:
+            operations[id].isDiscarded = true
         case .write:
-            if operations[id].stamp == nil { operations[id].isDiscarded = true } else { statistics.indeterminate += 1 }
+            if operations[id].stamp == nil {
+                operations[id].isDiscarded = true
+            } else {
+                statistics.indeterminate += 1
+            }
             statistics.noQuorum += operations[id].stamp == nil ? 1 : 0
-            if operations[id].stamp == nil { isBeingWritten[operations[id].key] = false }
+            if operations[id].stamp == nil {
+                isBeingWritten[operations[id].key] = false
+            }
         }
         operations[id].attempt += 1_000
-        if case .write = operations[id].work, operations[id].stamp != nil { operations[id].ended = .max }
+        if case .write = operations[id].work, operations[id].stamp != nil {
+            operations[id].ended = .max
+        }
     }
 
     // MARK: Steps
@@ -155,12 +179,22 @@ extension SimulatedQuorum {
     private func attempt(_ id: OperationID, _ voter: Int) -> Attempt {
         let operation = operations[id]
         return Attempt(
-            operation: id, caller: operation.caller, key: operation.key, number: operation.attempt, voter: voter,
-            placement: operation.placement)
+            operation: id,
+            caller: operation.caller,
+            key: operation.key,
+            number: operation.attempt,
+            voter: voter,
+            placement: operation.placement
+        )
     }
 
     private mutating func query(_ id: OperationID, _ positions: [Int], value: Bool = false) {
-        let isRead = if case .reading = operations[id].progress { true } else { false }
+        let isRead =
+            if case .reading = operations[id].progress {
+                true
+            } else {
+                false
+            }
         for voter in positions {
             let wantsValue = isRead && (value || voter == 0)
             send(operations[id].caller, operations[id].voters[voter], .query(attempt(id, voter), wantsValue: wantsValue))
@@ -177,19 +211,26 @@ extension SimulatedQuorum {
         for _ in 0..<32 {
             guard operations[id].ended == nil, !operations[id].isDiscarded else { return }
             switch operations[id].progress {
-            case .idle, .loading: return
+            case .idle, .loading:
+                return
             case .reading(var read):
                 let step = read.next()
                 operations[id].progress = .reading(read)
-                if !performReadStep(id, step) { return }
+                if !performReadStep(id, step) {
+                    return
+                }
             case .writing(var write):
                 let step = write.next()
                 operations[id].progress = .writing(write)
-                if !performWriteStep(id, step) { return }
+                if !performWriteStep(id, step) {
+                    return
+                }
             case .leasing(var write, let lease):
                 let step = write.next()
                 operations[id].progress = .leasing(write, lease: lease)
-                if !performLeaseStep(id, step, lease) { return }
+                if !performLeaseStep(id, step, lease) {
+                    return
+                }
             }
         }
     }
@@ -197,21 +238,26 @@ extension SimulatedQuorum {
     /// Performs one step of a read. Returns false if the read has ended or must wait for responses.
     private mutating func performReadStep(_ id: OperationID, _ step: QuorumRead.Step) -> Bool {
         switch step {
-        case .query(let voters): query(id, voters)
-        case .fetchValue(let voter): query(id, [voter], value: true)
+        case .query(let voters):
+            query(id, voters)
+        case .fetchValue(let voter):
+            query(id, [voter], value: true)
         case .write(let stamp, let voters):
             statistics.writeBacks += 1
             guard let content = contents[stamp] else {
                 problem = "operation \(id): \(stamp) is stored but was never written"
                 return false
             }
-            if scenario.mutant == .lateWriteBack { write(id, stamp, content, to: voters) }
+            if scenario.mutant == .lateWriteBack {
+                write(id, stamp, content, to: voters)
+            }
             if scenario.mutant == .noWriteBack || scenario.mutant == .lateWriteBack {
                 end(id, hit: content.value)
                 return false
             }
             write(id, stamp, content, to: voters)
-        case .wait: return false
+        case .wait:
+            return false
         case .hit(let stamp, let voter):
             guard let value = operations[id].values[voter] else {
                 problem = "operation \(id): a hit of \(stamp) without a value"
@@ -246,7 +292,8 @@ extension SimulatedQuorum {
     /// announcement, the voters therefore create only stamps that are higher than the lease.
     private mutating func performLeaseStep(_ id: OperationID, _ step: QuorumWrite.Step, _ lease: Stamp) -> Bool {
         switch step {
-        case .query(let voters): query(id, voters)
+        case .query(let voters):
+            query(id, voters)
         case .makeStamp(let highest):
             if highest >= lease {
                 begin(lease: makeStamp(operations[id].caller, above: highest), id)
@@ -261,7 +308,8 @@ extension SimulatedQuorum {
         case .noQuorum:
             operations[id].isDiscarded = true
             return false
-        case .write, .done, .unstorable, .wait: return false
+        case .write, .done, .unstorable, .wait:
+            return false
         }
         return true
     }
@@ -273,13 +321,18 @@ extension SimulatedQuorum {
         }
         let caller = operations[id].caller
         guard peers[caller].isAlive else { return }
-        if scenario.loads, value >> 6 < operations[id].minimumVersion { problem = "operation \(id) loaded an old row" }
+        if scenario.loads, value >> 6 < operations[id].minimumVersion {
+            problem = "operation \(id) loaded an old row"
+        }
         operations[id].hit = nil
         guard peers[caller].machine.placement.digest == placement else {
             statistics.voidLeases += 1
-            return operations[id].isDiscarded = true
+            operations[id].isDiscarded = true
+            return
         }
-        if scenario.mutant == .leaseAtEnd { lease = makeStamp(caller, above: latestKnownStamp(caller, operations[id].key)) }
+        if scenario.mutant == .leaseAtEnd {
+            lease = makeStamp(caller, above: latestKnownStamp(caller, operations[id].key))
+        }
         operations[id].attempt += 1
         operations[id].content.value = value
         operations[id].stamp = lease
@@ -290,15 +343,18 @@ extension SimulatedQuorum {
 
     private mutating func performWriteStep(_ id: OperationID, _ step: QuorumWrite.Step) -> Bool {
         switch step {
-        case .query(let voters): query(id, voters)
+        case .query(let voters):
+            query(id, voters)
         case .makeStamp(let highest):
             let stamp = makeStamp(operations[id].caller, above: highest)
             guard case .writing(var write) = operations[id].progress else { return false }
             write.setStamp(stamp)
             operations[id].stamp = stamp
             operations[id].progress = .writing(write)
-        case .write(let stamp): write(id, stamp, operations[id].content, to: Array(operations[id].voters.indices))
-        case .wait: return false
+        case .write(let stamp):
+            write(id, stamp, operations[id].content, to: Array(operations[id].voters.indices))
+        case .wait:
+            return false
         case .done:
             if case .load = operations[id].work {
                 operations[id].ended = now
@@ -312,11 +368,15 @@ extension SimulatedQuorum {
             return false
         case .noQuorum:
             // Do not retry the write of a loaded value, because the load's lease is valid only as long as the placement stays the same.
-            if case .load = operations[id].work { return false }
+            if case .load = operations[id].work {
+                return false
+            }
             schedule(.retry(id, attempt: operations[id].attempt), at: now + 8_000_000)
             return false
         case .unstorable:
-            if case .write = operations[id].work { giveUp(id) }
+            if case .write = operations[id].work {
+                giveUp(id)
+            }
             return false
         }
         return true
@@ -325,7 +385,10 @@ extension SimulatedQuorum {
     private mutating func end(_ id: OperationID, hit value: Int?) {
         trace?("\(now / 1_000) operation \(id) returns \(String(describing: value))")
         mix(UInt64(id << 32 | (value ?? 0xFFFF)))
-        guard let value else { return operations[id].isDiscarded = true }
+        guard let value else {
+            operations[id].isDiscarded = true
+            return
+        }
         statistics.hits += 1
         operations[id].ended = now
         operations[id].hit = value
@@ -340,7 +403,9 @@ extension SimulatedQuorum {
     private func isCurrent(_ attempt: Attempt) -> Bool {
         let operation = operations[attempt.operation]
         guard operation.ended == nil, !operation.isDiscarded, peers[operation.caller].isAlive else { return false }
-        if scenario.mutant == .acksSurviveRestart { return operation.attempt >= attempt.number }
+        if scenario.mutant == .acksSurviveRestart {
+            return operation.attempt >= attempt.number
+        }
         return operation.attempt == attempt.number && peers[operation.caller].machine.placement.digest == attempt.placement
     }
 
@@ -348,16 +413,31 @@ extension SimulatedQuorum {
         let id = attempt.operation
         guard isCurrent(attempt) else { return }
         switch operations[id].progress {
-        case .idle, .loading: return
+        case .idle, .loading:
+            return
         case .reading(var read):
-            if let answer { read.answered(attempt.voter, answer) } else { read.failed(attempt.voter) }
-            if let value { operations[id].values[attempt.voter] = value }
+            if let answer {
+                read.answered(attempt.voter, answer)
+            } else {
+                read.failed(attempt.voter)
+            }
+            if let value {
+                operations[id].values[attempt.voter] = value
+            }
             operations[id].progress = .reading(read)
         case .writing(var write):
-            if let answer { write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp) } else { write.failed(attempt.voter) }
+            if let answer {
+                write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp)
+            } else {
+                write.failed(attempt.voter)
+            }
             operations[id].progress = .writing(write)
         case .leasing(var write, let lease):
-            if let answer { write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp) } else { write.failed(attempt.voter) }
+            if let answer {
+                write.answered(attempt.voter, latestKnownStamp: answer.latestKnownStamp)
+            } else {
+                write.failed(attempt.voter)
+            }
             operations[id].progress = .leasing(write, lease: lease)
         }
         advance(id)
@@ -368,18 +448,27 @@ extension SimulatedQuorum {
         guard isCurrent(attempt) else { return }
         switch operations[id].progress {
         case .reading(var read):
-            if let result, result != .notReplica { read.acked(attempt.voter, stamp) } else { read.failed(attempt.voter) }
+            if let result, result != .notReplica {
+                read.acked(attempt.voter, stamp)
+            } else {
+                read.failed(attempt.voter)
+            }
             operations[id].progress = .reading(read)
         case .writing(var write):
             guard write.stamp == stamp || scenario.mutant == .acksSurviveRestart else { return }
             switch result {
-            case .stored, .superseded: write.acked(attempt.voter)
-            case .discarded where operations[id].content.value == nil || scenario.mutant == .countsForgottenAcks: write.acked(attempt.voter)
-            case .discarded: write.recordUnstorable(attempt.voter)
-            case .notReplica, .aborted, nil: write.refused(attempt.voter)
+            case .stored, .superseded:
+                write.acked(attempt.voter)
+            case .discarded where operations[id].content.value == nil || scenario.mutant == .countsForgottenAcks:
+                write.acked(attempt.voter)
+            case .discarded:
+                write.recordUnstorable(attempt.voter)
+            case .notReplica, .aborted, nil:
+                write.refused(attempt.voter)
             }
             operations[id].progress = .writing(write)
-        case .idle, .loading, .leasing: return
+        case .idle, .loading, .leasing:
+            return
         }
         advance(id)
     }

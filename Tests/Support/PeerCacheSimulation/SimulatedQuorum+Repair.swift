@@ -22,20 +22,32 @@ extension SimulatedQuorum {
 
     mutating func handleComparison(_ index: Int, with other: Int, _ pull: PullRequest, batch: [UInt8]?) {
         guard let batch, let slot = pull.slots.first else { return }
-        let (store, context) = (peers[index].store, context(index))
+        let store = peers[index].store
+        let context = context(index)
         let bucket = BucketIndex.all(of: slot).first { $0.index % BucketIndex.perSlot == pull.bucket }
         var shipped: [(key: Int, stamp: Stamp)] = []
         let result = batch.withUnsafeBytes { batch in
             bucket.flatMap { bucket in
                 try? store.repair(bucket, with: batch, context) { id, _, info, _ in
-                    if let key = keys.firstIndex(where: { $0.id.hash >> 32 == id.hash >> 32 }) { shipped.append((key, info.stamp)) }
+                    if let key = keys.firstIndex(where: { $0.id.hash >> 32 == id.hash >> 32 }) {
+                        shipped.append((key, info.stamp))
+                    }
                 }
             }
         }
-        guard result != nil else { return problem = "a transfer batch could not be decoded" }
+        guard result != nil else {
+            problem = "a transfer batch could not be decoded"
+            return
+        }
         statistics.repairs += 1
-        for key in keys.indices { check(index, key) }
-        for (key, stamp) in shipped { if let content = contents[stamp] { send(index, other, .repairEntry(key: key, stamp, content)) } }
+        for key in keys.indices {
+            check(index, key)
+        }
+        for (key, stamp) in shipped {
+            if let content = contents[stamp] {
+                send(index, other, .repairEntry(key: key, stamp, content))
+            }
+        }
     }
 
     mutating func shipped(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content) {

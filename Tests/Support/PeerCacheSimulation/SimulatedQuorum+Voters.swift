@@ -11,33 +11,49 @@ extension SimulatedQuorum {
         discardSuccessors(index)
         for effect in effects {
             switch effect {
-            case .adopt(let slot): peers[index].store.beginTransfer(slot, [CacheIndex(0)])
+            case .adopt(let slot):
+                peers[index].store.beginTransfer(slot, [CacheIndex(0)])
             case .discard(let slot):
                 peers[index].store.release(slot)
-                for key in keys.indices where keys[key].id.slot == slot { peers[index].latestKnownStamps[key] = nil }
+                for key in keys.indices where keys[key].id.slot == slot {
+                    peers[index].latestKnownStamps[key] = nil
+                }
             case .reset(let slot):
                 peers[index].store.release(slot)
                 peers[index].store.adopt(slot)
                 let stamp = makeStamp(index, above: .zero)
-                for bucket in BucketIndex.all(of: slot) { peers[index].store.raiseWatermark(of: bucket, to: stamp) }
+                for bucket in BucketIndex.all(of: slot) {
+                    peers[index].store.raiseWatermark(of: bucket, to: stamp)
+                }
             case .votes(let slots):
                 statistics.votes += slots.count
-                for slot in slots.slots { peers[index].store.endTransfer(slot) { _ in true } }
-                if !slots.isEmpty { peers[index].hasVoted = true }
+                for slot in slots.slots {
+                    peers[index].store.endTransfer(slot) { _ in true }
+                }
+                if !slots.isEmpty {
+                    peers[index].hasVoted = true
+                }
                 trace?("\(now / 1_000) peer \(index) votes on \(slots.slots.map(\.index)) under table \(peers[index].version)")
             case .call(let id, let request, let other):
                 guard let to = peers.firstIndex(where: { $0.id == other }) else { continue }
                 switch request {
-                case .seal(let seal): send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.quorumSizes) + number(seal.placement)))
-                case .pull(let pull): send(index, to, .pull(id, pull))
+                case .seal(let seal):
+                    send(index, to, .seal(id, PayloadEncoder.seal(seal, scenario.quorumSizes) + number(seal.placement)))
+                case .pull(let pull):
+                    send(index, to, .pull(id, pull))
                 }
-            case .synchronize(let other): if let to = peers.firstIndex(where: { $0.id == other }) { synchronize(index, to) }
+            case .synchronize(let other):
+                if let to = peers.firstIndex(where: { $0.id == other }) {
+                    synchronize(index, to)
+                }
             }
         }
     }
 
     // The library sends the placement digest in a separate field. The simulator appends it to the message.
-    private func number(_ value: UInt64) -> [UInt8] { (0..<8).map { UInt8(truncatingIfNeeded: value >> (8 * $0)) } }
+    private func number(_ value: UInt64) -> [UInt8] {
+        (0..<8).map { UInt8(truncatingIfNeeded: value >> (8 * $0)) }
+    }
 
     mutating func answer(_ index: Int, _ bytes: [UInt8], from: Int) -> [UInt8]? {
         let placement = bytes.suffix(8).enumerated().reduce(UInt64(0)) { $0 | UInt64($1.element) << UInt64(8 * $1.offset) }
@@ -54,7 +70,9 @@ extension SimulatedQuorum {
     }
 
     mutating func sealed(_ index: Int, _ id: VoterMachine.CallID, _ bytes: [UInt8]?) {
-        guard let bytes else { return step(index, .answered(id, .placementMismatch)) }
+        guard let bytes else {
+            return step(index, .answered(id, .placementMismatch))
+        }
         guard let answer = bytes.withUnsafeBytes({ try? PayloadDecoder.sealAnswer($0) { _, _ in } }) else {
             problem = "a seal response could not be decoded"
             return
@@ -62,16 +80,24 @@ extension SimulatedQuorum {
         step(index, .answered(id, .sealed(answer)))
     }
 
-    func page(_ index: Int, _ pull: PullRequest) -> [UInt8]? { peers[index].store.transferBatch(pull, now: tick(index)) { _ in [99] } }
+    func page(_ index: Int, _ pull: PullRequest) -> [UInt8]? {
+        peers[index].store.transferBatch(pull, now: tick(index)) { _ in [99] }
+    }
 
     func context(_ index: Int) -> BatchContext {
         BatchContext(
-            cache: { _ in CacheIndex(0) }, isReplica: { _, _ in true }, hash: { [secret] in Self.hash($1, secret: secret) },
-            accepts: { _ in true }, now: tick(index))
+            cache: { _ in CacheIndex(0) },
+            isReplica: { _, _ in true },
+            hash: { [secret] in Self.hash($1, secret: secret) },
+            accepts: { _ in true },
+            now: tick(index)
+        )
     }
 
     mutating func handleTransferBatch(_ index: Int, from other: Int, _ id: VoterMachine.CallID, _ pull: PullRequest, _ bytes: [UInt8]?) {
-        guard let bytes else { return step(index, .answered(id, .none)) }
+        guard let bytes else {
+            return step(index, .answered(id, .none))
+        }
         guard mergesBatch(index, from: other) else {
             return step(index, .answered(id, .pulled(slots: pull.slots.count, next: 0, bytes: bytes.count)))
         }
@@ -109,7 +135,9 @@ extension SimulatedQuorum {
     /// Responds with the key's latest known stamp, and includes the value if `wantsValue` is true. The response is nil if the peer
     /// abstains.
     mutating func handleQuery(_ index: Int, _ attempt: Attempt, wantsValue: Bool) {
-        guard participates(index, attempt) else { return send(index, attempt.caller, .queryResponse(attempt, nil, value: nil)) }
+        guard participates(index, attempt) else {
+            return send(index, attempt.caller, .queryResponse(attempt, nil, value: nil))
+        }
         let (answer, value) = known(index, key: attempt.key, wantsValue: wantsValue)
         check(index, attempt.key)
         send(index, attempt.caller, .queryResponse(attempt, answer, value: value))
@@ -125,18 +153,25 @@ extension SimulatedQuorum {
             }
             // An expired entry counts as evicted.
             guard info.isTombstone || found != nil else { return }
-            (answer.hasEntry, answer.isTombstone, answer.hasValue) = (true, info.isTombstone, wantsValue && !info.isTombstone)
+            answer.hasEntry = true
+            answer.isTombstone = info.isTombstone
+            answer.hasValue = wantsValue && !info.isTombstone
         }
         return (answer, wantsValue ? found : nil)
     }
 
     mutating func apply(_ index: Int, _ attempt: Attempt, _ stamp: Stamp, _ content: Content) {
-        let (from, key) = (attempt.caller, attempt.key)
-        guard peers[index].machine.storedSlots.contains(keys[key].id.slot) else { return send(index, from, .applied(attempt, stamp, nil)) }
+        let from = attempt.caller
+        let key = attempt.key
+        guard peers[index].machine.storedSlots.contains(keys[key].id.slot) else {
+            return send(index, from, .applied(attempt, stamp, nil))
+        }
         let isRefused = peers[index].rejectsNextWrite || (!isScripted && Int.random(in: 0..<1_000, using: &random) < scenario.refusals)
         peers[index].rejectsNextWrite = false
         let result = store(index, key: key, stamp, content, isRefused: isRefused)
-        guard participates(index, attempt) else { return send(index, from, .applied(attempt, stamp, nil)) }
+        guard participates(index, attempt) else {
+            return send(index, from, .applied(attempt, stamp, nil))
+        }
         check(index, key)
         send(index, from, .applied(attempt, stamp, result))
         if !isScripted, Int.random(in: 0..<4_000, using: &random) < scenario.evictions {
@@ -146,11 +181,17 @@ extension SimulatedQuorum {
 
     /// - Parameter isRefused: Simulates a store that has no room for the content.
     mutating func store(_ index: Int, key: Int, _ stamp: Stamp, _ content: Content, isRefused: Bool) -> WriteResult {
-        if let known = contents[stamp], known != content { problem = "stamp \(stamp) was used for two different writes" }
+        if let known = contents[stamp], known != content {
+            problem = "stamp \(stamp) was used for two different writes"
+        }
         contents[stamp] = content
         mix(stamp.clock)
-        if isRefused, scenario.mutant == .keepOldOnRefusedStore { return .discarded }
-        let (store, now, id) = (peers[index].store, tick(index), keys[key].id)
+        if isRefused, scenario.mutant == .keepOldOnRefusedStore {
+            return .discarded
+        }
+        let store = peers[index].store
+        let now = tick(index)
+        let id = keys[key].id
         return keys[key].bytes.withUnsafeBytes { bytes in
             guard let value = content.value else {
                 let keep = isRefused ? now : Tick(now.value &+ 9_375)
@@ -182,7 +223,8 @@ extension SimulatedQuorum {
     mutating func evict(_ index: Int, _ key: Int) {
         statistics.evictions += 1
         trace?("\(now / 1_000) peer \(index) evicts key \(key) \(latestKnownStamp(index, key))")
-        let (store, id) = (peers[index].store, keys[key].id)
+        let store = peers[index].store
+        let id = keys[key].id
         if scenario.mutant == .dropWithoutFloor {
             store.release(id.slot)
             store.adopt(id.slot)

@@ -45,7 +45,8 @@ package struct SimulatedQuorum {
         case retry(OperationID, attempt: Int)
         case loaded(OperationID, value: Int)
         case evict(Int, key: Int)
-        case change, heal
+        case change
+        case heal
         case finish(last: Bool)
     }
 
@@ -58,7 +59,8 @@ package struct SimulatedQuorum {
         case queryResponse(Attempt, QuorumRead.Response?, value: Int?)
         case apply(Attempt, Stamp, Content)
         case applied(Attempt, Stamp, WriteResult?)
-        case compare(PullRequest), compared(PullRequest, [UInt8]?)
+        case compare(PullRequest)
+        case compared(PullRequest, [UInt8]?)
         case repairEntry(key: Int, Stamp, Content)
     }
 
@@ -119,7 +121,9 @@ package struct SimulatedQuorum {
     package private(set) var hash: UInt64 = 0xCBF2_9CE4_8422_2325
     let placements: PlacementCache
 
-    package init(_ scenario: QuorumScenario, placements: PlacementCache) throws { try self.init(scenario, placements, isScripted: false) }
+    package init(_ scenario: QuorumScenario, placements: PlacementCache) throws {
+        try self.init(scenario, placements, isScripted: false)
+    }
 
     init(_ scenario: QuorumScenario, _ placements: PlacementCache, isScripted: Bool) throws {
         self.scenario = scenario
@@ -129,7 +133,8 @@ package struct SimulatedQuorum {
         random = SeededRandom(seed: scenario.seed)
         var keys: [(id: KeyID, bytes: [UInt8])] = []
         // Use one of the first slots to keep each peer's per-slot tables small.
-        let (slot, bucket) = (UInt8.random(in: 0..<64, using: &random), UInt8.random(in: 0..<8, using: &random))
+        let slot = UInt8.random(in: 0..<64, using: &random)
+        let bucket = UInt8.random(in: 0..<8, using: &random)
         for number in 0..<scenario.keys {
             // All keys are in one slot. In half of the scenarios they also share a bucket, and thus an eviction watermark.
             let bytes = [slot, scenario.sharesBucket ? bucket : bucket ^ UInt8(number & 7), UInt8(number)]
@@ -139,8 +144,12 @@ package struct SimulatedQuorum {
         rows = Array(repeating: 0, count: keys.count)
         confirmed = Array(repeating: 0, count: keys.count)
         isBeingWritten = Array(repeating: false, count: keys.count)
-        for _ in 0..<scenario.peers { try addPeer() }
-        if !isScripted { plan() }
+        for _ in 0..<scenario.peers {
+            try addPeer()
+        }
+        if !isScripted {
+            plan()
+        }
     }
 
     /// Hashes a key so that its first two bytes select its slot and its bucket.
@@ -165,19 +174,27 @@ package struct SimulatedQuorum {
         schedule(.finish(last: true), at: Int64(scenario.span + 1_100) * 1_000_000)
     }
 
-    mutating func schedule(_ event: Event, at time: Int64) { if !isScripted { queue.push(event, at: time) } }
+    mutating func schedule(_ event: Event, at time: Int64) {
+        if !isScripted {
+            queue.push(event, at: time)
+        }
+    }
 
     /// Runs the scenario to the end and checks the results.
     package mutating func run() throws {
         while problem == nil, let (time, event) = queue.pop() {
             now = time
             if case .finish(let isLast) = event {
-                if isLast || isQuiet { break }
+                if isLast || isQuiet {
+                    break
+                }
                 schedule(.finish(last: false), at: now + 50_000_000)
             }
             try handle(event)
         }
-        if problem == nil { checkEnd() }
+        if problem == nil {
+            checkEnd()
+        }
     }
 
     private mutating func handle(_ event: Event) throws {
@@ -188,24 +205,40 @@ package struct SimulatedQuorum {
             statistics.expired += peers[index].store.expire(now: tick(index), entriesMax: 8)
             step(index, .tick)
             schedule(.tick(index), at: now + (peers[index].machine.isBusy ? 10_000_000 : 40_000_000))
-        case .learn(let index, let version): learn(index, version)
+        case .learn(let index, let version):
+            learn(index, version)
         case .deliver(let from, let to, let message):
             mix(UInt64(from << 8 | to))
             deliver(message, from: from, to: to)
-        case .noResponse(let index, let id): noResponse(index, id)
-        case .begin(let id): begin(id)
-        case .timeOut(let id, let attempt, let isLast): timedOut(id, attempt, isLast: isLast)
-        case .retry(let id, let attempt): if operations[id].attempt == attempt { startAttempt(id) }
-        case .loaded(let id, let value): loaded(id, value)
-        case .evict(let index, let key): if peers[index].isAlive { evict(index, key) }
-        case .change: try change()
-        case .heal: heal()
-        case .finish: break
+        case .noResponse(let index, let id):
+            noResponse(index, id)
+        case .begin(let id):
+            begin(id)
+        case .timeOut(let id, let attempt, let isLast):
+            timedOut(id, attempt, isLast: isLast)
+        case .retry(let id, let attempt):
+            if operations[id].attempt == attempt {
+                startAttempt(id)
+            }
+        case .loaded(let id, let value):
+            loaded(id, value)
+        case .evict(let index, let key):
+            if peers[index].isAlive {
+                evict(index, key)
+            }
+        case .change:
+            try change()
+        case .heal:
+            heal()
+        case .finish:
+            break
         }
     }
 
     /// Mixes a word into ``hash`` with FNV-1a.
-    mutating func mix(_ word: UInt64) { hash = (hash ^ word) &* 0x100_0000_01B3 }
+    mutating func mix(_ word: UInt64) {
+        hash = (hash ^ word) &* 0x100_0000_01B3
+    }
 
     /// Adds a peer and returns its index.
     @discardableResult mutating func addPeer() throws -> Int {
@@ -221,9 +254,14 @@ package struct SimulatedQuorum {
         let cache = try store.register("c")
         peers.append(
             Peer(
-                id: id, machine: VoterMachine(configuration, quorumSizes: voterQuorumSizes, me: id), store: store, cache: cache,
+                id: id,
+                machine: VoterMachine(configuration, quorumSizes: voterQuorumSizes, me: id),
+                store: store,
+                cache: cache,
                 offset: scenario.skew == 0 ? 0 : UInt64.random(in: 0..<UInt64(scenario.skew), using: &random),
-                latestKnownStamps: Array(repeating: nil, count: keys.count)))
+                latestKnownStamps: Array(repeating: nil, count: keys.count)
+            )
+        )
         side.append(0)
         schedule(.tick(index), at: now + 1)
         return index
@@ -231,14 +269,22 @@ package struct SimulatedQuorum {
 
     // MARK: Time
 
-    func wall(_ index: Int) -> UInt64 { 1_700_000_000_000 + UInt64(now / 1_000_000) + peers[index].offset }
+    func wall(_ index: Int) -> UInt64 {
+        1_700_000_000_000 + UInt64(now / 1_000_000) + peers[index].offset
+    }
 
-    func reading(_ index: Int) -> UInt64 { peers[index].clock.reading(wallMilliseconds: wall(index)) }
+    func reading(_ index: Int) -> UInt64 {
+        peers[index].clock.reading(wallMilliseconds: wall(index))
+    }
 
-    func tick(_ index: Int) -> Tick { Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(index))) }
+    func tick(_ index: Int) -> Tick {
+        Tick(milliseconds: HybridLogicalClock.milliseconds(of: reading(index)))
+    }
 
     mutating func makeStamp(_ index: Int, above stamp: Stamp) -> Stamp {
         Stamp(
-            clock: peers[index].clock.nextReading(above: stamp.clock, wallMilliseconds: wall(index)), origin: peers[index].id.originTag)
+            clock: peers[index].clock.nextReading(above: stamp.clock, wallMilliseconds: wall(index)),
+            origin: peers[index].id.originTag
+        )
     }
 }

@@ -17,24 +17,31 @@ extension SimulatedReplicas {
     private func callerOperation(for operation: Operation) -> CallerOperation {
         let kind: CallerOperation.Kind =
             switch operation.use {
-            case .increment: .update
-            case .read: .read(loads: false, waitsForOwner: true)
-            case .logout, nil: operation.isRead ? .read(loads: true) : .write
+            case .increment:
+                .update
+            case .read:
+                .read(loads: false, waitsForOwner: true)
+            case .logout, nil:
+                operation.isRead ? .read(loads: true) : .write
             }
         return CallerOperation(kind, timeout: Self.callerTimeout, now: now)
     }
 
     mutating func resumeCaller(_ id: OperationID, after event: CallerOperation.Event) {
         guard var operation = operations[id] else { return }
-        let caller = operation.caller, placement = peers[caller].placement
-        guard peers[caller].isAlive, pause?.peer != caller else { return end(id) }
+        let caller = operation.caller
+        let placement = peers[caller].placement
+        guard peers[caller].isAlive, pause?.peer != caller else {
+            return end(id)
+        }
         if scenario.mutant == .restartsDeadline, event == .waited(wasSignalled: true) {
             operation.callerState = callerOperation(for: operation)
         }
         operation.isWriting = false
         let step = operation.callerState.next(after: event, owner: placement.owner(of: slot(operation.key)), now: now)
         if case .wait(let other, let nanoseconds) = step {
-            (operation.waitsFor, operation.waitsUntil) = (other, now + nanoseconds)
+            operation.waitsFor = other
+            operation.waitsUntil = now + nanoseconds
         } else {
             operation.requestPlacementDigest = placement.digest
         }
@@ -54,9 +61,12 @@ extension SimulatedReplicas {
             }
         // The library would now read from the replicas because the owner is unresponsive. Such a read may be stale, so the simulator treats
         // it as a miss.
-        case .readReplicas: resumeCaller(id, after: .missedAtReplicas(wasOwnerConnected: true))
-        case .wait(_, let nanoseconds): queue.push(.pollCaller(id), at: now + min(nanoseconds, Self.pollInterval))
-        case .load where operation.use == .read: end(id)
+        case .readReplicas:
+            resumeCaller(id, after: .missedAtReplicas(wasOwnerConnected: true))
+        case .wait(_, let nanoseconds):
+            queue.push(.pollCaller(id), at: now + min(nanoseconds, Self.pollInterval))
+        case .load where operation.use == .read:
+            end(id)
         case .load:
             let row = rows[operation.key]
             send(caller, caller, .getResponse(id, row: row.exists ? row.version : nil, isHit: false))
@@ -72,11 +82,15 @@ extension SimulatedReplicas {
     /// Resumes a waiting caller if the awaited peer is reachable, the placement has changed, or the wait has timed out.
     mutating func pollCaller(_ id: OperationID) {
         guard let operation = operations[id] else { return }
-        if let end = stallEnd(operation.caller) { return queue.push(.pollCaller(id), at: end) }
+        if let end = stallEnd(operation.caller) {
+            return queue.push(.pollCaller(id), at: end)
+        }
         let other = operation.waitsFor.flatMap { id in peers.firstIndex { $0.id == id } }
         let isConnected = other.map { peers[$0].isAlive && side[$0] == side[operation.caller] } ?? false
         let hasUpdate = isConnected || peers[operation.caller].placement.digest != operation.requestPlacementDigest
-        guard hasUpdate || now >= operation.waitsUntil else { return queue.push(.pollCaller(id), at: now + Self.pollInterval) }
+        guard hasUpdate || now >= operation.waitsUntil else {
+            return queue.push(.pollCaller(id), at: now + Self.pollInterval)
+        }
         resumeCaller(id, after: .waited(wasSignalled: hasUpdate))
     }
 
@@ -91,6 +105,8 @@ extension SimulatedReplicas {
         if operation.use == .increment, operation.callerState.isAmbiguous || operation.isWriting {
             counts[operation.key - scenario.keys].indeterminate += 1
         }
-        if operation.use == nil, !operation.isRead { isBeingWritten[operation.key] = false }
+        if operation.use == nil, !operation.isRead {
+            isBeingWritten[operation.key] = false
+        }
     }
 }

@@ -12,7 +12,9 @@ extension SimulatedReplicas {
         for key in durableStamps.indices where durableStamps[key] > .zero && now - acknowledgedAt[key] > Self.replicationDelayMax {
             for replica in replicas(of: key, by: table.placement).compactMap({ id in peers.firstIndex { $0.id == id } }) {
                 let stamp = storedEntry(replica, key)?.stamp ?? .zero
-                if stamp >= durableStamps[key] { continue }
+                if stamp >= durableStamps[key] {
+                    continue
+                }
                 problem =
                     "key \(key), \(scenario.copies[cache(of: key)]) copies: peer \(replica) holds \(stamp), and \(durableStamps[key]) "
                     + "was confirmed, at \(now / 1_000_000) ms"
@@ -38,7 +40,9 @@ extension SimulatedReplicas {
             if wasReplicated, !isStored, scenario.copies[cache(of: key)] > 1, scenario.requiresDurability {
                 problem = "key \(key): all copies of \(durableStamps[key]) are lost with peer \(victim), at \(now / 1_000_000) ms"
             }
-            if !wasReplicated || !isStored { durableStamps[key] = .zero }
+            if !wasReplicated || !isStored {
+                durableStamps[key] = .zero
+            }
             replicatedStamps[key] = .zero
         }
         for key in acknowledgedStamps.indices
@@ -69,9 +73,13 @@ extension SimulatedReplicas {
                 problem =
                     "peer \(index): \(machine.unsettledCount) slots unsettled, \(machine.pendingHandoffCount) owed, \(machine.dirtyCount) dirty at the end"
             }
-            if let violation = peers[index].store.checkInvariants() { problem = "peer \(index): \(violation)" }
+            if let violation = peers[index].store.checkInvariants() {
+                problem = "peer \(index): \(violation)"
+            }
         }
-        if scenario.surges, problem == nil, !isFullyReplicated(table) { problem = "a slot is missing a replica" }
+        if scenario.surges, problem == nil, !isFullyReplicated(table) {
+            problem = "a slot is missing a replica"
+        }
         checkReplicas()
         checkCounts()
         checkSessionCopies()
@@ -98,7 +106,9 @@ extension SimulatedReplicas {
                 // repair, or when a partition heals. However, the written value is not sent if it has already expired or been removed by
                 // tag. The outdated tombstone is then harmless, because all replicas return a miss.
                 let mayBeUndelivered = scenario.silentLosses > 0 || scenario.splits && (scenario.tags > 0 || scenario.expires)
-                if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) { continue }
+                if mayBeUndelivered, replicaIndices.allSatisfy({ storedEntry($0, key)?.row == nil }) {
+                    continue
+                }
                 problem = "key \(key): peer \(replica) holds \(stamp) at the end, but \(acknowledgedStamps[key]) was acknowledged"
             }
             // Skip the version check after partitions. The clocks of the two sides differ, so an older version may have the higher stamp.

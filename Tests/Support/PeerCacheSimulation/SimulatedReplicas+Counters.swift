@@ -6,13 +6,21 @@ internal import PeerCacheTestTools
 /// Counters are incremented by `update`, and every acknowledged increment must count exactly once. A session is modelled as a counter too:
 /// the login increments it once, requests read it, and the logout removes it.
 extension SimulatedReplicas {
-    enum SessionUse { case increment, read, logout }
+    enum SessionUse {
+        case increment
+        case read
+        case logout
+    }
 
     struct Count {
-        enum Logout { case unknown, acknowledged }
+        enum Logout {
+            case unknown
+            case acknowledged
+        }
 
         /// The number of acknowledged increments, and the number of increments whose outcome is unknown.
-        var acknowledgedCount = 0, indeterminate = 0
+        var acknowledgedCount = 0
+        var indeterminate = 0
         var logout: Logout?
         var changedAt: Int64 = 0
     }
@@ -32,11 +40,17 @@ extension SimulatedReplicas {
         for _ in 0..<Int.random(in: 1...2, using: &random) {
             let number = Int.random(in: counts.indices, using: &random)
             guard let use = chooseUse(of: number, by: caller) else { continue }
-            if use == .logout { counts[number].logout = .unknown }
+            if use == .logout {
+                counts[number].logout = .unknown
+            }
             lastOperation += 1
             operations[lastOperation] = Operation(
-                key: scenario.keys + number, caller: caller, isRead: use == .read, minimumVersion: counts[number].acknowledgedCount,
-                use: use)
+                key: scenario.keys + number,
+                caller: caller,
+                isRead: use == .read,
+                minimumVersion: counts[number].acknowledgedCount,
+                use: use
+            )
             queue.push(.begin(lastOperation), at: now)
         }
     }
@@ -45,8 +59,12 @@ extension SimulatedReplicas {
         let count = counts[number]
         // An isolated peer is one that has not found the cluster yet. Do not let such a peer create a key. The cluster would have no entry
         // for that key, so the isolated peer's value would survive the merge.
-        if count.acknowledgedCount == 0 { return isIsolated(caller) ? nil : .increment }
-        if number < scenario.counters { return .increment }
+        if count.acknowledgedCount == 0 {
+            return isIsolated(caller) ? nil : .increment
+        }
+        if number < scenario.counters {
+            return .increment
+        }
         // An isolated peer's clock may be behind the cluster's. Wait a second after the login, so that the logout gets the higher stamp.
         if isIsolated(caller), count.logout == nil, now - count.changedAt > 1_000_000_000, Int.random(in: 0..<40, using: &random) == 0 {
             return .logout
@@ -64,7 +82,8 @@ extension SimulatedReplicas {
         }
         guard operation.use == .increment else {
             statistics.sessionReads += 1
-            return operations[id] = nil
+            operations[id] = nil
+            return
         }
         operations[id]?.isWriting = true
         send(operation.caller, owner, .write(id, key: operation.key, row: (row ?? 0) + 1, seen: seen))
@@ -73,7 +92,9 @@ extension SimulatedReplicas {
     mutating func recordAcknowledged(_ operation: Operation, isIsolated: Bool) {
         let number = operation.key - scenario.keys
         counts[number].changedAt = now
-        if isIsolated { statistics.isolatedWrites += 1 }
+        if isIsolated {
+            statistics.isolatedWrites += 1
+        }
         if operation.use == .logout {
             counts[number].logout = .acknowledged
         } else if !isIsolated {
@@ -87,7 +108,9 @@ extension SimulatedReplicas {
     // MARK: Owners
 
     mutating func handleVersionedRead(_ index: Int, _ caller: Int, _ id: OperationID, _ key: Int) {
-        guard admitRequest(index, key, from: caller) else { return send(index, caller, .notOwner(id)) }
+        guard admitRequest(index, key, from: caller) else {
+            return send(index, caller, .notOwner(id))
+        }
         send(index, caller, .versionedValue(id, row: read(index, key), latestKnownStamp(index, key), isIsolated: hasFoundedOwnGroup(index)))
     }
 

@@ -32,7 +32,9 @@ extension SimulatedReplicas {
 
     // MARK: Crashes
 
-    func stallEnd(_ index: Int) -> Int64? { stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil } }
+    func stallEnd(_ index: Int) -> Int64? {
+        stall.flatMap { $0.peer == index && now < $0.end ? $0.end : nil }
+    }
 
     /// Schedules a crash and stalls another peer, so that the victim's last messages may reach only some replicas.
     mutating func scheduleCrash(_ victim: Int, _ table: Table) {
@@ -49,14 +51,23 @@ extension SimulatedReplicas {
     /// - Parameter stamp: Identifies the attempt that the response belongs to. A write can have several attempts, because a caller that
     ///   gets no response retries at another owner.
     mutating func handleReplicated(
-        _ id: OperationID, _ key: Int, _ stamp: Stamp, _ response: WriteConfirmations.Response, by replica: Int, to owner: Int
+        _ id: OperationID,
+        _ key: Int,
+        _ stamp: Stamp,
+        _ response: WriteConfirmations.Response,
+        by replica: Int,
+        to owner: Int
     ) {
-        if response == .missed { peers[owner].machine.markDirty(slot(key), at: peers[replica].id) }
+        if response == .missed {
+            peers[owner].machine.markDirty(slot(key), at: peers[replica].id)
+        }
         guard var write = unconfirmed[id], write.stamp == stamp else { return }
         write.confirmations.record(isConfirmed: response == .confirmed)
         unconfirmed[id] = write.confirmations.isFinished ? nil : write
         guard write.confirmations.isFinished else { return }
-        guard peers[owner].isAlive, write.confirmations.isConfirmed || !write.isRequired else { return handleLostRequest(id) }
+        guard peers[owner].isAlive, write.confirmations.isConfirmed || !write.isRequired else {
+            return handleLostRequest(id)
+        }
         let generation = peers[owner].lease.generation
         guard OwnerWrite.mayAcknowledge(storedIn: write.leaseGeneration, current: generation, holdsLease: holdsLease(owner)) else {
             return handleLostRequest(id)
@@ -69,7 +80,9 @@ extension SimulatedReplicas {
     mutating func recordInJournal(_ operation: Operation, _ stamp: Stamp, at owner: Int) {
         guard CallerJournal.isNeeded(ackedBy: ackedBy(of: operation.key), copies: scenario.copies[cache(of: operation.key)]) else { return }
         let entry = CallerJournal.Entry(cache: id(operation.key).cache, key: Array("\(operation.key)".utf8), stamp: stamp)
-        if !peers[operation.caller].replication.journal.record(entry, at: peers[owner].id) { problem = "a journal is full" }
+        if !peers[operation.caller].replication.journal.record(entry, at: peers[owner].id) {
+            problem = "a journal is full"
+        }
     }
 
     /// Runs a peer's replication checks, every 100 ms.
@@ -85,7 +98,9 @@ extension SimulatedReplicas {
         if peers[index].replication.pendingReplicas == nil, let sent = peers[index].replication.progress.sentInRound {
             let replicaIndices = sent.compactMap { sent in peers.firstIndex { $0.id == sent.replica } }
             peers[index].replication.pendingReplicas = replicaIndices
-            for replica in replicaIndices { send(index, replica, .requestProgress(isRound: true)) }
+            for replica in replicaIndices {
+                send(index, replica, .requestProgress(isRound: true))
+            }
             endRound(index)
         }
         replayJournal(index, holdsLease: holdsLease(index))
@@ -95,23 +110,35 @@ extension SimulatedReplicas {
     }
 
     private mutating func replayJournal(_ index: Int, holdsLease: Bool) {
-        let present = tables[peers[index].version].present.map { peers[$0].id }, generation = peers[index].lease.generation
+        let present = tables[peers[index].version].present.map { peers[$0].id }
+        let generation = peers[index].lease.generation
         let entries = peers[index].replication.journal.takeEntriesToReplay(
-            holdsLease: holdsLease, generation: generation, isPresent: present.contains)
-        for entry in entries { replay(index, entry, 0) }
+            holdsLease: holdsLease,
+            generation: generation,
+            isPresent: present.contains
+        )
+        for entry in entries {
+            replay(index, entry, 0)
+        }
     }
 
     /// Tells a peer that the cluster has declared it dead.
     mutating func handleDeclaredDead(_ index: Int) {
         step(index, .returned)
-        if peers[index].version >= 0 { replayJournal(index, holdsLease: false) }
+        if peers[index].version >= 0 {
+            replayJournal(index, holdsLease: false)
+        }
     }
 
     /// - Parameter clock: The other peer's replication progress, or nil if it did not respond.
     mutating func handleProgress(_ index: Int, _ other: Int, through clock: UInt64?, isRound: Bool) {
-        guard isRound else { return peers[index].replication.journal.removeReplicated(through: clock ?? 0, by: peers[other].id) }
+        guard isRound else {
+            return peers[index].replication.journal.removeReplicated(through: clock ?? 0, by: peers[other].id)
+        }
         let missed = peers[index].replication.progress.recordCheck(of: peers[other].id, isAnswered: clock != nil, connectionCount: 1)
-        for slot in missed?.slots ?? [] { peers[index].machine.markDirty(slot, at: peers[other].id) }
+        for slot in missed?.slots ?? [] {
+            peers[index].machine.markDirty(slot, at: peers[other].id)
+        }
         peers[index].replication.pendingReplicas?.removeAll { $0 == other }
         endRound(index)
     }
@@ -126,12 +153,19 @@ extension SimulatedReplicas {
         guard peers[index].isAlive else { return }
         let key = entry.key.withUnsafeBytes(Self.key)
         let owner = peers[index].placement.owner(of: slot(key)).flatMap { id in peers.firstIndex { $0.id == id } }
-        if let owner { send(index, owner, .removeOlder(entry, tries: tries)) }
+        if let owner {
+            send(index, owner, .removeOlder(entry, tries: tries))
+        }
     }
 
     mutating func removedOlder(_ index: Int, _ entry: CallerJournal.Entry, _ tries: Int, isDone: Bool) {
-        if isDone, CallerJournal.isReplayFinal(isObserver: false, holdsLease: holdsLease(index)) { return statistics.replays += 1 }
-        if tries < 1_000 { queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000) }
+        if isDone, CallerJournal.isReplayFinal(isObserver: false, holdsLease: holdsLease(index)) {
+            statistics.replays += 1
+            return
+        }
+        if tries < 1_000 {
+            queue.push(.replay(index, entry, tries: tries + 1), at: now + 20_000_000)
+        }
     }
 
     /// Applies a replayed journal entry at the key's owner. Returns false if this peer does not currently serve the key.
@@ -140,7 +174,9 @@ extension SimulatedReplicas {
         guard admitRequest(index, key) else { return false }
         var write = OwnerWrite(removingOlderThan: entry.stamp)
         let (result, stamp) = put(index, key, nil, &write)
-        if case .replicate = write.next(after: result, others: 1) { replicate(index, key, stamp, nil) }
+        if case .replicate = write.next(after: result, others: 1) {
+            replicate(index, key, stamp, nil)
+        }
         return true
     }
 }

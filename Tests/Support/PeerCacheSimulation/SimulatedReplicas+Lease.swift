@@ -26,8 +26,14 @@ extension SimulatedReplicas {
         update(&peers[index].lease, now)
         guard let change = peers[index].lease.pendingChange else { return }
         trace?("\(now / 1_000_000) the lease of peer \(index) is \(peers[index].lease.status)")
-        if peers[index].lease.status == .lapsed { statistics.leaseExpiries += 1 }
-        if scenario.mutant != .ignoresLease || peers[index].lease.generation == 1 { for input in change.inputs { step(index, input) } }
+        if peers[index].lease.status == .lapsed {
+            statistics.leaseExpiries += 1
+        }
+        if scenario.mutant != .ignoresLease || peers[index].lease.generation == 1 {
+            for input in change.inputs {
+                step(index, input)
+            }
+        }
         peers[index].lease.acknowledge(change)
     }
 
@@ -36,7 +42,9 @@ extension SimulatedReplicas {
         peers[index].nextRenewal = now + Self.renewalInterval
         updateLease(index) { $0.tick(now: $1) }
         for voter in peers[index].lease.voters {
-            if let other = peers.firstIndex(where: { $0.id == voter }) { send(index, other, .renew(sentAt: now)) }
+            if let other = peers.firstIndex(where: { $0.id == voter }) {
+                send(index, other, .renew(sentAt: now))
+            }
         }
     }
 
@@ -45,20 +53,28 @@ extension SimulatedReplicas {
         guard peers[index].known.contains(other) else { return nil }
         let table = tables[peers[index].version]
         let record = MemberRecord(id: peers[other].id, address: PeerAddress(host: "simulated", port: 1))
-        if table.present.contains(other) { return Member(record, status: table.placed.contains(other) ? .alive : .leaving) }
-        if !peers[other].isAlive, !peers[other].hasCrashed { return Member(record, status: .left) }
+        if table.present.contains(other) {
+            return Member(record, status: table.placed.contains(other) ? .alive : .leaving)
+        }
+        if !peers[other].isAlive, !peers[other].hasCrashed {
+            return Member(record, status: .left)
+        }
         return Member(record, status: .dead, cause: peers[other].hasCrashed ? .crashed : .silent)
     }
 
     mutating func updateLeaseMembers(_ index: Int, _ table: Table) {
         peers[index].known.formUnion(table.present)
-        if !table.isIsolated { peers[index].isSearching = false }
+        if !table.isIsolated {
+            peers[index].isSearching = false
+        }
         let members = peers[index].known.compactMap { member($0, at: index) }.sorted { $0.record.id < $1.record.id }
         let view = MembershipView(me: peers[index].id, members: members, version: 0, digest: 0)
         let joins = !peers[index].isSearching || scenario.mutant == .servesWhileSearching
         updateLease(index) { lease, now in
             lease.update(view, now: now)
-            if joins { lease.join(now: now) }
+            if joins {
+                lease.join(now: now)
+            }
         }
     }
 }

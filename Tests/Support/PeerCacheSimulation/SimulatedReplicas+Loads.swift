@@ -9,11 +9,14 @@ extension SimulatedReplicas {
     static let ttlMilliseconds: Int64 = 1_500
     static let staleWindowTicks: UInt32 = 300
 
-    func ttl(of key: Int) -> Duration? { scenario.expires && key < scenario.keys ? .milliseconds(Self.ttlMilliseconds) : nil }
+    func ttl(of key: Int) -> Duration? {
+        scenario.expires && key < scenario.keys ? .milliseconds(Self.ttlMilliseconds) : nil
+    }
 
     mutating func load(_ index: Int, _ operation: OperationID, _ key: Int) {
         checkMiss(index, key)
-        let lease = makeStamp(index, above: latestKnownStamp(index, key)), digest = peers[index].placement.digest
+        let lease = makeStamp(index, above: latestKnownStamp(index, key))
+        let digest = peers[index].placement.digest
         if scenario.callersLoad, Bool.random(using: &random), let caller = operations[operation]?.caller {
             return send(index, caller, .loadAtCaller(operation, key: key, lease: lease, digest: digest))
         }
@@ -25,18 +28,28 @@ extension SimulatedReplicas {
         if let input = input(of: key) {
             return readInput(input, at: index) { .loaded(index, operation, key: key, lease: lease, row: $0, digest: digest, owner: owner) }
         }
-        let row = rows[key], hasFailed = scenario.failingLoads > 0 && Int.random(in: 0..<100, using: &random) < scenario.failingLoads
+        let row = rows[key]
+        let hasFailed = scenario.failingLoads > 0 && Int.random(in: 0..<100, using: &random) < scenario.failingLoads
         queue.push(
             .loaded(
-                index, operation, key: key, lease: lease, row: hasFailed ? nil : row.exists ? row.version : -1, digest: digest, owner: owner
+                index,
+                operation,
+                key: key,
+                lease: lease,
+                row: hasFailed ? nil : row.exists ? row.version : -1,
+                digest: digest,
+                owner: owner
             ),
-            at: now + Int64.random(in: 1_000_000..<60_000_000, using: &random))
+            at: now + Int64.random(in: 1_000_000..<60_000_000, using: &random)
+        )
     }
 
     /// - Parameter row: The loaded version, -1 if the row does not exist, or nil if the loader failed.
     mutating func loaded(_ index: Int, _ id: OperationID, _ key: Int, _ lease: Stamp, _ row: Int?, _ digest: UInt64, owner: Int) {
         guard operations[id] != nil, peers[index].isAlive else { return }
-        if index == owner { return fill(index, id, key, lease, row, digest) }
+        if index == owner {
+            return fill(index, id, key, lease, row, digest)
+        }
         send(index, owner, .fill(id, key: key, lease: lease, row: row, digest: digest))
     }
 
@@ -55,7 +68,9 @@ extension SimulatedReplicas {
             return send(index, operation.caller, .getResponse(id, row: expired, isHit: true))
         }
         let isCurrent = access(index, key).mayFill(loadedUnder: digest, current: peers[index].placement.digest)
-        if row >= 0, isCurrent, apply(index, key, lease, row) == .stored { replicate(index, key, lease, row) }
+        if row >= 0, isCurrent, apply(index, key, lease, row) == .stored {
+            replicate(index, key, lease, row)
+        }
         send(index, operation.caller, .getResponse(id, row: row >= 0 ? row : nil, isHit: false))
     }
 }

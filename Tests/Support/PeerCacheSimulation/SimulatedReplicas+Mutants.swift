@@ -29,9 +29,14 @@ extension SimulatedReplicas {
         /// Returns a scenario in which the violation can do harm.
         package func scenario(seed: UInt64) -> Scenario {
             var scenario = self == .evictsWithoutPreference || self == .replicasIgnoreReads ? Scenario(full: seed) : .init(sessions: seed)
-            if self == .removesLevelsOutOfOrder { scenario = Scenario(deriving: seed) }
-            if self == .renewsDespiteGap || self == .renewsWithoutResponse { scenario = Scenario(near: seed) }
-            (scenario.mutant, scenario.hasLoaders) = (self, self != .replicasIgnoreReads)
+            if self == .removesLevelsOutOfOrder {
+                scenario = Scenario(deriving: seed)
+            }
+            if self == .renewsDespiteGap || self == .renewsWithoutResponse {
+                scenario = Scenario(near: seed)
+            }
+            scenario.mutant = self
+            scenario.hasLoaders = self != .replicasIgnoreReads
             return scenario
         }
     }

@@ -46,9 +46,12 @@ extension SimulatedReplicas {
         guard started < scenario.operations else { return }
         queue.push(.readNearCaches, at: now + Self.nearReadInterval)
         for index in peers.indices where peers[index].isAlive {
-            for key in 0..<scenario.keys where isOwner(index, key) { _ = servedStamp(index, key) }
+            for key in 0..<scenario.keys where isOwner(index, key) {
+                _ = servedStamp(index, key)
+            }
         }
-        let time = milliseconds, interval = scenario.nearFor / 3
+        let time = milliseconds
+        let interval = scenario.nearFor / 3
         for index in peers.indices where peers[index].isAlive && stallEnd(index) == nil {
             readNear(index, Int.random(in: 0..<scenario.keys, using: &random))
             for owner in peers.indices {
@@ -68,10 +71,15 @@ extension SimulatedReplicas {
                 var lease = peers[index].near.leases[owner] ?? NearLease()
                 lease.recordRead(of: UnsafeRawBufferPointer(start: nil, count: 0), in: [], clock: entry.stamp.clock, now: milliseconds)
                 entry.expires = max(entry.expires, lease.confirmedAt + scenario.nearFor)
-                (peers[index].near.leases[owner], peers[index].near.entries[key]) = (lease, entry)
-                if entry.expires > milliseconds { statistics.nearExtensions += 1 }
+                peers[index].near.leases[owner] = lease
+                peers[index].near.entries[key] = entry
+                if entry.expires > milliseconds {
+                    statistics.nearExtensions += 1
+                }
             }
-            if entry.expires > milliseconds { return checkNearHit(index, key, entry.stamp) }
+            if entry.expires > milliseconds {
+                return checkNearHit(index, key, entry.stamp)
+            }
         }
         send(index, owner, .near(.get(key: key, invalidations: peers[index].near.invalidations[key] ?? 0, sentAt: milliseconds)))
     }
@@ -101,7 +109,9 @@ extension SimulatedReplicas {
 
     private mutating func apply(_ confirmation: NearConfirmation, from owner: Int, at index: Int) {
         let isComplete = peers[index].near.sequences[owner, default: .init()].recordResponse(confirmation.number)
-        if !isComplete, scenario.mutant != .renewsDespiteGap { dropNearEntries(index, from: owner) }
+        if !isComplete, scenario.mutant != .renewsDespiteGap {
+            dropNearEntries(index, from: owner)
+        }
         dropNearEntries(index, from: owner, in: confirmation.lostSlots)
         for removals in confirmation.removals {
             peers[index].store.removeTags(removals.tags, in: CacheIndex(UInt16(removals.cache[0])))
@@ -117,31 +127,48 @@ extension SimulatedReplicas {
             guard let stamp = servedStamp(to, key) else { return }
             let number = reader(from, of: to).number
             let displaced = peers[to].near.directory.recordSharers(
-                id(key).hash, clock: stamp.clock, with: 1 << UInt64(from % 64), until: .max, now: milliseconds)
+                id(key).hash,
+                clock: stamp.clock,
+                with: 1 << UInt64(from % 64),
+                until: .max,
+                now: milliseconds
+            )
             send(to, from, .near(.value(key: key, stamp, number: number, invalidations: invalidations, sentAt: sentAt)))
-            if let displaced { invalidate(displaced.hash, at: displaced.sharers, by: to) }
+            if let displaced {
+                invalidate(displaced.hash, at: displaced.sharers, by: to)
+            }
         case .value(let key, let stamp, let number, let invalidations, let sentAt):
-            if !peers[to].near.sequences[from, default: .init()].recordResponse(number) { dropNearEntries(to, from: from) }
+            if !peers[to].near.sequences[from, default: .init()].recordResponse(number) {
+                dropNearEntries(to, from: from)
+            }
             guard invalidations == peers[to].near.invalidations[key] ?? 0 else { return }
             peers[to].near.entries[key] = NearState.Entry(stamp: stamp, expires: sentAt + scenario.nearFor)
         case .invalidate(let hash, let number):
             let key = (0..<scenario.keys).first { id($0).hash == hash }
             dropNearEntries(to) { $0 == key }
-            if !peers[to].near.sequences[from, default: .init()].recordInvalidation(number) { dropNearEntries(to, from: from) }
+            if !peers[to].near.sequences[from, default: .init()].recordInvalidation(number) {
+                dropNearEntries(to, from: from)
+            }
         case .renew(let position):
             let reader = reader(from, of: to)
             let confirmation = peers[to].near.log.confirmation(after: max(position, reader.firstPosition), number: reader.number)
             send(to, from, .near(.confirm(holdsLease(to, forWrite: true) ? confirmation.bytes : nil)))
         case .confirm(let bytes):
-            guard let confirmation = bytes?.withUnsafeBytes({ try? NearConfirmation($0) }) else { return lost(message, from: from, to: to) }
+            guard let confirmation = bytes?.withUnsafeBytes({ try? NearConfirmation($0) }) else {
+                return lost(message, from: from, to: to)
+            }
             apply(confirmation, from: from, at: to)
         }
     }
 
     mutating func lost(_ message: NearMessage, from: Int, to: Int) {
         let outcome: NearLease.Outcome = scenario.mutant == .renewsWithoutResponse ? .confirmed(position: 0) : .failed
-        if case .renew = message { peers[from].near.leases[to]?.finish(outcome) }
-        if case .confirm = message { peers[to].near.leases[from]?.finish(outcome) }
+        if case .renew = message {
+            peers[from].near.leases[to]?.finish(outcome)
+        }
+        if case .confirm = message {
+            peers[to].near.leases[from]?.finish(outcome)
+        }
     }
 
     // MARK: Owners
@@ -184,6 +211,8 @@ extension SimulatedReplicas {
     /// Applies tag removals at a peer, and logs them for its readers.
     mutating func removeTags(_ records: [TagRemovalRecord], in cache: CacheIndex, at index: Int) {
         peers[index].store.removeTags(records, in: cache)
-        if scenario.nearFor > 0 { peers[index].near.log.recordRemovals(records, in: [UInt8(cache.value)]) }
+        if scenario.nearFor > 0 {
+            peers[index].near.log.recordRemovals(records, in: [UInt8(cache.value)])
+        }
     }
 }

@@ -21,13 +21,19 @@ extension SimulatedReplicas {
         side[peer] = 1
         trace?("\(now / 1_000_000) peer \(peer) stands still")
         for key in acknowledgedAt.indices where now - acknowledgedAt[key] < Self.inFlightWindow && isOwner(peer, key) {
-            for replica in replicas(of: key, by: peers[peer].placement) { peers[peer].machine.markDirty(slot(key), at: replica) }
+            for replica in replicas(of: key, by: peers[peer].placement) {
+                peers[peer].machine.markDirty(slot(key), at: replica)
+            }
         }
-        for key in durableStamps.indices where isOwner(peer, key) { allowLossIfUnreplicated(peer, has: key) }
+        for key in durableStamps.indices where isOwner(peer, key) {
+            allowLossIfUnreplicated(peer, has: key)
+        }
         now += Self.failureDetection
         pause = Pause(
-            peer: peer, stopsStateMachine: Bool.random(using: &random),
-            end: now + Int64.random(in: 150_000_000..<1_500_000_000, using: &random))
+            peer: peer,
+            stopsStateMachine: Bool.random(using: &random),
+            end: now + Int64.random(in: 150_000_000..<1_500_000_000, using: &random)
+        )
         let others = members.filter { $0 != peer }
         publish(placed: others, present: others)
     }
@@ -42,11 +48,15 @@ extension SimulatedReplicas {
         let isReplicated = peers.indices.contains {
             $0 != owner && peers[$0].isAlive && (storedEntry($0, key)?.stamp ?? .zero) >= durableStamps[key]
         }
-        if !isReplicated { durableStamps[key] = durableStamps[key].predecessor }
+        if !isReplicated {
+            durableStamps[key] = durableStamps[key].predecessor
+        }
     }
 
     mutating func resume(_ pause: Pause) {
-        guard now >= pause.end, let table else { return queue.push(.change, at: pause.end) }
+        guard now >= pause.end, let table else {
+            return queue.push(.change, at: pause.end)
+        }
         queue.push(.change, at: now + Int64(Int.random(in: scenario.changeInterval, using: &random)) * 1_000_000)
         trace?("\(now / 1_000_000) peer \(pause.peer) is back")
         self.pause = nil

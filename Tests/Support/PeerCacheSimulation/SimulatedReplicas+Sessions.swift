@@ -2,7 +2,14 @@ internal import PeerCacheTestTools
 
 /// Injects faults that every session and every increment must survive. Each fault starts only after the cluster has settled.
 extension SimulatedReplicas {
-    private enum Fault: CaseIterable { case join, startAlone, leave, crash, pause, partition }
+    private enum Fault: CaseIterable {
+        case join
+        case startAlone
+        case leave
+        case crash
+        case pause
+        case partition
+    }
 
     mutating func injectSessionFault(_ table: Table) throws {
         guard table.present.count == table.placed.count, let victim = table.placed.randomElement(using: &random) else { return }
@@ -13,20 +20,22 @@ extension SimulatedReplicas {
         let duration = Int64.random(in: 1_200_000_000..<3_500_000_000, using: &random)
         checkSessionCopies()
         switch faults.randomElement(using: &random) {
-        case .join where table.placed.count < 6: try join(table)
+        case .join where table.placed.count < 6:
+            try join(table)
         case .startAlone where table.placed.count < 6:
             try addPeer()
             let newcomer = peers.count - 1
             peers[newcomer].isSearching = Bool.random(using: &random)
-            (pendingMembershipChanges, statistics.joins, statistics.isolatedJoins) = (
-                pendingMembershipChanges + 1, statistics.joins + 1, statistics.isolatedJoins + 1
-            )
+            pendingMembershipChanges = pendingMembershipChanges + 1
+            statistics.joins = statistics.joins + 1
+            statistics.isolatedJoins = statistics.isolatedJoins + 1
             publish(placed: [newcomer], present: [newcomer], isIsolated: true)
             queue.push(.mergeGroup([newcomer]), at: now + duration)
         case .leave where table.placed.count > 3:
             pendingMembershipChanges += 1
             leave(victim)
-        case .crash where table.placed.count > 3: crash(victim, table)
+        case .crash where table.placed.count > 3:
+            crash(victim, table)
         case .pause:
             statistics.pauses += 1
             stall = Stall(peer: victim, end: now + duration)
@@ -35,7 +44,8 @@ extension SimulatedReplicas {
             statistics.splits += 1
             side[victim] = 1
             lose(victim, for: duration)
-        default: break
+        default:
+            break
         }
     }
 
@@ -49,13 +59,17 @@ extension SimulatedReplicas {
 
     mutating func declareDead(_ victim: Int) {
         guard let others = table?.placed.filter({ $0 != victim }) else { return }
-        if side[victim] != 0 { publish(placed: [victim], present: [victim]) }
+        if side[victim] != 0 {
+            publish(placed: [victim], present: [victim])
+        }
         publish(placed: others, present: others)
     }
 
     mutating func rejoin(_ victim: Int) {
         guard let members = table.map({ $0.placed + [victim] }) else { return }
-        (side[victim], stall, pendingMembershipChanges) = (0, nil, pendingMembershipChanges - 1)
+        side[victim] = 0
+        stall = nil
+        pendingMembershipChanges = pendingMembershipChanges - 1
         handleDeclaredDead(victim)
         publish(placed: members, present: members)
     }

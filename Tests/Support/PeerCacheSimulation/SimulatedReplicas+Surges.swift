@@ -33,9 +33,13 @@ extension SimulatedReplicas {
 
     mutating func start(_ count: Int) throws {
         let group = Array(peers.count..<peers.count + count)
-        for _ in group { try addPeer() }
+        for _ in group {
+            try addPeer()
+        }
         statistics.joins += count
-        if count == 1, Bool.random(using: &random) { return mergeGroup(group) }
+        if count == 1, Bool.random(using: &random) {
+            return mergeGroup(group)
+        }
         // Until the new peers find the cluster, they form a separate group that owns all slots and has no entries.
         statistics.isolatedJoins += count
         publish(placed: group, present: group, isIsolated: true)

@@ -22,10 +22,14 @@ extension SimulatedReplicas {
         var tries = 0
     }
 
-    private static func tag(_ number: Int) -> HashedTag { HashedTag(rawValue: 1 << 32 | UInt64(number)) }
+    private static func tag(_ number: Int) -> HashedTag {
+        HashedTag(rawValue: 1 << 32 | UInt64(number))
+    }
 
     func tags(of key: Int) -> ValueTags {
-        if let input = input(of: key) { return ValueTags([Self.tag(input)]) }
+        if let input = input(of: key) {
+            return ValueTags([Self.tag(input)])
+        }
         return scenario.tags == 0 || key >= scenario.keys ? .empty : ValueTags([Self.tag(key % scenario.tags), Self.tag(1_000 + key)])
     }
 
@@ -44,7 +48,9 @@ extension SimulatedReplicas {
     }
 
     mutating func beginTagRemoval(of tags: [Int], by caller: Int, versions: [(key: Int, version: Int)]) {
-        if tags.isEmpty { return }
+        if tags.isEmpty {
+            return
+        }
         lastOperation += 1
         removals[lastOperation] = TagRemovalCall(tags: tags, caller: caller, versions: versions)
         requestClocks(lastOperation)
@@ -57,22 +63,32 @@ extension SimulatedReplicas {
     /// Reads the clocks of all members by sending each an empty request. Every response carries its sender's clock.
     private mutating func requestClocks(_ id: OperationID) {
         guard let call = removals[id] else { return }
-        for member in members(of: call.caller) { send(call.caller, member, .requestClock(id)) }
+        for member in members(of: call.caller) {
+            send(call.caller, member, .requestClock(id))
+        }
         queue.push(.beginRemovalRound(id), at: now + 8_000_000)
     }
 
     mutating func beginRemovalRound(_ id: OperationID) {
         guard var call = removals[id] else { return }
-        guard peers[call.caller].isAlive else { return end(id, isDone: false) }
+        guard peers[call.caller].isAlive else {
+            return end(id, isDone: false)
+        }
         var rounds = call.rounds ?? RemovalRounds(stamp: makeStamp(call.caller, above: .zero), hasAllClocks: !call.lacksClock)
-        let members = members(of: call.caller), digest = peers[call.caller].placement.digest
-        if rounds.begin(members: members.map { peers[$0].id }, placement: digest) { removeTagLocally(call.caller, call.tag, rounds.stamp) }
+        let members = members(of: call.caller)
+        let digest = peers[call.caller].placement.digest
+        if rounds.begin(members: members.map { peers[$0].id }, placement: digest) {
+            removeTagLocally(call.caller, call.tag, rounds.stamp)
+        }
         for member in members where rounds.isWaiting(for: peers[member].id) {
             send(call.caller, member, .removeTag(id, tag: call.tag, rounds.stamp, digest: digest))
         }
-        (call.rounds, call.tries) = (rounds, call.tries + 1)
+        call.rounds = rounds
+        call.tries = call.tries + 1
         removals[id] = call
-        if call.tries > 400 { problem = "a tag was not removed in time" }
+        if call.tries > 400 {
+            problem = "a tag was not removed in time"
+        }
         queue.push(.endRemovalRound(id), at: now + 10_000_000)
     }
 
@@ -80,12 +96,18 @@ extension SimulatedReplicas {
         guard let call = removals[id], var rounds = call.rounds else { return }
         let step = rounds.end(placement: peers[call.caller].placement.digest) { makeStamp(call.caller, above: .zero) }
         removals[id]?.rounds = rounds
-        if step == .done { end(id, isDone: true) } else { beginRemovalRound(id) }
+        if step == .done {
+            end(id, isDone: true)
+        } else {
+            beginRemovalRound(id)
+        }
     }
 
     mutating func tagRemoved(_ id: OperationID, by member: Int, isConfirmed: Bool) {
         let member = peers[member].id
-        if isConfirmed { removals[id]?.rounds?.acknowledge(by: member) }
+        if isConfirmed {
+            removals[id]?.rounds?.acknowledge(by: member)
+        }
     }
 
     private mutating func removeTagLocally(_ index: Int, _ tag: Int, _ stamp: Stamp) {
@@ -102,9 +124,13 @@ extension SimulatedReplicas {
         }
         for (key, version) in call.versions {
             isBeingWritten[key] = false
-            if isDone { acknowledgedVersions[key] = max(acknowledgedVersions[key], version) }
+            if isDone {
+                acknowledgedVersions[key] = max(acknowledgedVersions[key], version)
+            }
         }
-        if isDone { statistics.tagRemovals += 1 }
+        if isDone {
+            statistics.tagRemovals += 1
+        }
     }
 
     /// Handles a tag removal request at a member.

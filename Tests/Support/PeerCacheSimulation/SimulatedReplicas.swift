@@ -70,7 +70,9 @@ package struct SimulatedReplicas {
         package var policy = PolicyKind.lru
         package var mutant: Mutant?
 
-        package init(seed: UInt64) { self.seed = seed }
+        package init(seed: UInt64) {
+            self.seed = seed
+        }
 
         /// Creates a scenario with a mix of faults that depends on the seed.
         package init(mixed seed: UInt64) {
@@ -87,7 +89,11 @@ package struct SimulatedReplicas {
         /// Creates a scenario in which caches have different replica counts and several peers join or leave at once.
         package init(surge seed: UInt64) {
             self.init(seed: seed)
-            (surges, prefillsKeys, keys, operations, operationInterval) = (true, true, 96, 400, 500..<30_000)
+            surges = true
+            prefillsKeys = true
+            keys = 96
+            operations = 400
+            operationInterval = 500..<30_000
             changeInterval = 50..<400
             peers = 3 + Int(seed % 13 / 3)
             copies = [[1, 2], [2, 3], [1, 3], [1, 2, 3]][Int(seed % 4)]
@@ -106,50 +112,88 @@ package struct SimulatedReplicas {
         /// Like ``init(mixed:)``, with tags, expiring values, failing loaders and loads at callers.
         package init(loading seed: UInt64) {
             self.init(mixed: seed)
-            (tags, expires, failingLoads, callersLoad) = (seed % 4 == 3 ? 0 : 4, seed % 3 > 0, seed % 3 > 0 ? 30 : 0, seed % 2 == 0)
+            tags = seed % 4 == 3 ? 0 : 4
+            expires = seed % 3 > 0
+            failingLoads = seed % 3 > 0 ? 30 : 0
+            callersLoad = seed % 2 == 0
         }
 
         /// Creates a scenario with two levels of derived values. It has only the faults under which a read may never be stale.
         package init(deriving seed: UInt64) {
             self.init(mixed: seed)
-            (levels, splits, silentLosses, callersLoad) = (3, false, 0, seed % 3 == 0)
-            if crashes { (peers, copies, ackedBy, changeInterval) = (5, [3], 2, 1_000..<1_500) }
+            levels = 3
+            splits = false
+            silentLosses = 0
+            callersLoad = seed % 3 == 0
+            if crashes {
+                peers = 5
+                copies = [3]
+                ackedBy = 2
+                changeInterval = 1_000..<1_500
+            }
         }
 
         /// Creates a scenario in which pauses are the only fault.
         package init(pausing seed: UInt64) {
             self.init(seed: seed)
             copies = [[3], [2], [2, 3], [3]][Int(seed % 4)]
-            (pauses, operations, operationInterval, changeInterval) = (true, 400, 2_000..<60_000, 50..<600)
-            if copies == [3], seed % 4 == 3 { ackedBy = 2 }
+            pauses = true
+            operations = 400
+            operationInterval = 2_000..<60_000
+            changeInterval = 50..<600
+            if copies == [3], seed % 4 == 3 {
+                ackedBy = 2
+            }
         }
 
         /// Creates a scenario with near caches. Writes are rare, so that entries outlive `nearFor`.
         package init(near seed: UInt64) {
             self = seed % 3 == 0 ? .init(pausing: seed / 3) : seed % 3 == 1 ? .init(mixed: seed / 3) : .init(loading: seed / 3)
-            (nearFor, expires, operations, operationInterval) = (150, false, 300, 2_000..<80_000)
+            nearFor = 150
+            expires = false
+            operations = 300
+            operationInterval = 2_000..<80_000
         }
 
         /// Creates a scenario in which peers crash one at a time while writes are in flight. Each crashed peer is replaced.
         package init(acknowledging seed: UInt64) {
             self.init(seed: seed)
             copies = [seed % 4 == 3 ? 4 : 3]
-            (peers, ackedBy, crashes, operations, operationInterval, changeInterval) = (5, 2, true, 2_400, 500..<8_000, 1_000..<1_500)
+            peers = 5
+            ackedBy = 2
+            crashes = true
+            operations = 2_400
+            operationInterval = 500..<8_000
+            changeInterval = 1_000..<1_500
         }
 
         /// Creates a scenario with sessions and counters during deploys, crashes, pauses, partitions and isolated starts.
         package init(sessions seed: UInt64) {
             self.init(seed: seed)
-            (peers, copies, keys, counters, sessions) = (4 + Int(seed % 2), [1 + Int(seed % 3), 3], 120, 4, 16)
-            (operations, operationInterval, changeInterval, expires) = (1_600, 1_000..<20_000, 200..<900, seed % 4 == 1)
+            peers = 4 + Int(seed % 2)
+            copies = [1 + Int(seed % 3), 3]
+            keys = 120
+            counters = 4
+            sessions = 16
+            operations = 1_600
+            operationInterval = 1_000..<20_000
+            changeInterval = 200..<900
+            expires = seed % 4 == 1
         }
 
         /// Like ``init(sessions:)``, with another cache that keeps the stores full.
         package init(full seed: UInt64) {
             self.init(sessions: seed)
-            (peers, copies, keys, valueBytes, expires) = (5, [2, 3], 3_000, 4_000, false)
-            (operations, operationInterval, changeInterval) = (6_000, 500..<4_000, 1_500..<3_000)
-            (hasLoaders, policy) = (seed % 2 == 0, seed % 4 < 2 ? .lru : .tinyLFU)
+            peers = 5
+            copies = [2, 3]
+            keys = 3_000
+            valueBytes = 4_000
+            expires = false
+            operations = 6_000
+            operationInterval = 500..<4_000
+            changeInterval = 1_500..<3_000
+            hasLoaders = seed % 2 == 0
+            policy = seed % 4 < 2 ? .lru : .tinyLFU
         }
 
         /// Whether the checks require acknowledged writes to survive. A write may still be lost if only a crashed peer had it.
@@ -161,6 +205,7 @@ package struct SimulatedReplicas {
             sessions == 0 && !splits && silentLosses == 0 && tags == 0 && levels == 1 && !expires
                 && (surges || pauses || !allowsStaleReads && (waitsUntilSettled || losses == 0))
         }
+
         /// Whether the consistency guarantees allow a read to return a value older than the last acknowledged write.
         var allowsStaleReads: Bool { ((crashes || pauses) && ackedBy == 1) || splits || sessions > 0 }
         /// Whether the checks accept a caller's timeout. A takeover that waits for an unresponsive member can outlast the caller's
@@ -248,12 +293,17 @@ package struct SimulatedReplicas {
         case noResponse(Int, ReplicaMachine.CallID)
         case operate
         case change
-        case start(Int), mergeGroup([Int]), leave(Int)
-        case declareDead(Int), rejoin(Int)
+        case start(Int)
+        case mergeGroup([Int])
+        case leave(Int)
+        case declareDead(Int)
+        case rejoin(Int)
         case returned(Int)
         case loaded(Int, OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64, owner: Int)
-        case beginRemovalRound(OperationID), endRemovalRound(OperationID)
-        case begin(OperationID), pollCaller(OperationID)
+        case beginRemovalRound(OperationID)
+        case endRemovalRound(OperationID)
+        case begin(OperationID)
+        case pollCaller(OperationID)
         case crash(Int)
         case trackReplication(Int)
         case readNearCaches
@@ -267,21 +317,32 @@ package struct SimulatedReplicas {
         case response(ReplicaMachine.CallID, Response, Request)
         case recentReads(RecentReads.Notice)
         case near(NearMessage)
-        case renew(sentAt: Int64), renewed(sentAt: Int64)
+        case renew(sentAt: Int64)
+        case renewed(sentAt: Int64)
         case apply(key: Int, Stamp, row: Int?)
-        case get(OperationID, key: Int), write(OperationID, key: Int, row: Int?, seen: Stamp?)
+        case get(OperationID, key: Int)
+        case write(OperationID, key: Int, row: Int?, seen: Stamp?)
         /// During a takeover, the new owner sends `fetch` to forward a read to the slot's previous owner, which responds with `fetched`.
-        case fetch(OperationID, key: Int, caller: Int), fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
-        case getResponse(OperationID, row: Int?, isHit: Bool), notOwner(OperationID), conflict(OperationID)
+        case fetch(OperationID, key: Int, caller: Int)
+        case fetched(OperationID, key: Int, caller: Int, Stamp, row: Int?)
+        case getResponse(OperationID, row: Int?, isHit: Bool)
+        case notOwner(OperationID)
+        case conflict(OperationID)
         /// Acknowledges a write. `isIsolated` is true if the owner was a new peer that had not found the cluster yet.
         case written(OperationID, Stamp, isIsolated: Bool)
-        case readVersioned(OperationID, key: Int), versionedValue(OperationID, row: Int?, Stamp, isIsolated: Bool)
+        case readVersioned(OperationID, key: Int)
+        case versionedValue(OperationID, row: Int?, Stamp, isIsolated: Bool)
         case loadAtCaller(OperationID, key: Int, lease: Stamp, digest: UInt64)
         case fill(OperationID, key: Int, lease: Stamp, row: Int?, digest: UInt64)
-        case requestClock(OperationID), removeTag(OperationID, tag: Int, Stamp, digest: UInt64), tagRemoved(OperationID, isConfirmed: Bool)
-        case replicate(OperationID, key: Int, Stamp, row: Int?), replicated(OperationID, key: Int, Stamp, WriteConfirmations.Response)
-        case requestProgress(isRound: Bool), progress(through: UInt64, isRound: Bool)
-        case removeOlder(CallerJournal.Entry, tries: Int), removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
+        case requestClock(OperationID)
+        case removeTag(OperationID, tag: Int, Stamp, digest: UInt64)
+        case tagRemoved(OperationID, isConfirmed: Bool)
+        case replicate(OperationID, key: Int, Stamp, row: Int?)
+        case replicated(OperationID, key: Int, Stamp, WriteConfirmations.Response)
+        case requestProgress(isRound: Bool)
+        case progress(through: UInt64, isRound: Bool)
+        case removeOlder(CallerJournal.Entry, tries: Int)
+        case removedOlder(CallerJournal.Entry, tries: Int, isDone: Bool)
         /// An empty response. Its only purpose is to deliver the sender's clock, which every message carries.
         case clock(OperationID)
     }
@@ -289,7 +350,9 @@ package struct SimulatedReplicas {
     typealias Request = ReplicaMachine.Request
 
     enum Response {
-        case bytes([UInt8]), placementMismatch, notStored
+        case bytes([UInt8])
+        case placementMismatch
+        case notStored
         /// A response to a takeover request. It includes the sender's tag removals, because the library sends those removals ahead of the
         /// response on the same connection.
         case report([UInt8], tagRemovals: [CacheIndex: [TagRemovalRecord]])
@@ -392,10 +455,14 @@ package struct SimulatedReplicas {
             throw StoreError.noMemory(bytes: 0)
         }
         self.secret = secret
-        for _ in 0..<scenario.peers { try addPeer() }
+        for _ in 0..<scenario.peers {
+            try addPeer()
+        }
         publish(placed: Array(peers.indices), present: Array(peers.indices))
         queue.push(.operate, at: 1_000_000_000)
-        if scenario.nearFor > 0 { queue.push(.readNearCaches, at: 1_000_000_000) }
+        if scenario.nearFor > 0 {
+            queue.push(.readNearCaches, at: 1_000_000_000)
+        }
         queue.push(.change, at: 1_000_000_000 + Int64(scenario.changeInterval.lowerBound) * 2_000_000)
     }
 
@@ -413,6 +480,8 @@ package struct SimulatedReplicas {
             }
         }
         statistics.evictions = peers.reduce(0) { $0 + $1.store.evictions(of: CacheIndex(0)) }
-        if problem == nil { checkEnd() }
+        if problem == nil {
+            checkEnd()
+        }
     }
 }

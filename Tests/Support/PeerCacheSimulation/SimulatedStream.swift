@@ -20,7 +20,14 @@ enum HandshakeAnswer {
 
 /// A TCP connection in a ``SimulatedNetwork``. End 0 is the dialer and end 1 is the listener.
 final class SimulatedStream {
-    enum Stage { case none, dialling, connected, established, closed }
+    enum Stage {
+        case none
+        case dialling
+        case connected
+        case established
+        case closed
+    }
+
     struct Endpoint {
         /// The host that this end is on. `process` is the process that owns the socket.
         var host: Int
@@ -37,6 +44,7 @@ final class SimulatedStream {
         /// acknowledgement packets after the fact.
         var unacknowledgedSince: Int64?
     }
+
     let number: Int
     var endpoints: [Endpoint]
 

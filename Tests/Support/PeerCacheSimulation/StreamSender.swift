@@ -13,6 +13,7 @@ struct StreamSender {
         var isSelectivelyAcknowledged = false
         var isLost = false
     }
+
     /// The retransmission timer. When it expires, the sender normally collapses the congestion window. If `isProbe` is set, the sender
     /// sends a tail loss probe instead.
     struct Timer: Equatable {
@@ -28,7 +29,8 @@ struct StreamSender {
     private(set) var timer: Timer?
     private var sentCount = 0  // The length of the prefix of `segments` that has been sent.
     private var estimate = RoundTripEstimate()
-    private var window = 10, threshold = Int.max
+    private var window = 10
+    private var threshold = Int.max
     /// During congestion avoidance, counts the acknowledged segments. When the count reaches the window size, the window grows by one.
     private var credit = 0
     private var backoff = 0
@@ -64,24 +66,34 @@ struct StreamSender {
     private mutating func send(_ index: Int, _ now: Int64) -> (number: Int, segment: Segment) {
         if index == sentCount {
             sentCount += 1
-            if index == 0 || timer?.isProbe == true { timer = nil }  // `arm` restarts the timer.
+            if index == 0 || timer?.isProbe == true {
+                timer = nil
+            }  // `arm` restarts the timer.
         }
         transmissions += 1
         segments[index].sentAt = now
         segments[index].order = transmissions
         segments[index].isSent = true
         segments[index].isLost = false
-        if stuckSince == nil { stuckSince = now }
+        if stuckSince == nil {
+            stuckSince = now
+        }
         return (base + index, segments[index])
     }
 
     /// Starts the timer unless it is already running.
     mutating func arm(_ now: Int64) {
-        guard sentCount > 0 else { return timer = nil }
+        guard sentCount > 0 else {
+            timer = nil
+            return
+        }
         guard timer == nil else { return }
         let timeout = estimate.timeout(backoff: backoff)
         let mayProbe = recoversUntil == nil && !hasProbed && !segments[..<sentCount].contains { $0.isSelectivelyAcknowledged }
-        guard mayProbe else { return timer = Timer(at: now + timeout, isProbe: false) }
+        guard mayProbe else {
+            timer = Timer(at: now + timeout, isProbe: false)
+            return
+        }
         let wait = 2 * estimate.smoothed + (sentCount == 1 ? 200_000_000 : 8_000_000)
         timer = Timer(at: max(now, min(now + wait, segments[0].sentAt + timeout)), isProbe: true)
     }
@@ -97,12 +109,16 @@ struct StreamSender {
             timer = Timer(at: now + estimate.timeout(backoff: backoff), isProbe: false)
             return sent
         }
-        if !hasTimedOut { threshold = max(2, window * 7 / 10) }
+        if !hasTimedOut {
+            threshold = max(2, window * 7 / 10)
+        }
         hasTimedOut = true
         recoversUntil = base + sentCount
         window = 1
         backoff += 1
-        for index in 0..<sentCount where !segments[index].isSelectivelyAcknowledged { segments[index].isLost = true }
+        for index in 0..<sentCount where !segments[index].isSelectivelyAcknowledged {
+            segments[index].isLost = true
+        }
         return nil
     }
 
@@ -110,17 +126,24 @@ struct StreamSender {
     /// Afterwards, it grows by one segment per round trip.
     private mutating func grow(by advanced: Int, wasInFlight: Int) {
         if window < threshold {
-            if window < 2 * wasInFlight { window = min(256, window + advanced) }
+            if window < 2 * wasInFlight {
+                window = min(256, window + advanced)
+            }
         } else if wasInFlight >= window {
             credit += advanced
-            if credit >= window { (window, credit) = (min(256, window + 1), 0) }
+            if credit >= window {
+                window = min(256, window + 1)
+                credit = 0
+            }
         }
     }
 
     /// Handles a cumulative acknowledgement of all segments below `number`, and selective acknowledgements of those in `sacked`.
     mutating func acknowledged(below number: Int, sacked: [Int], _ now: Int64) {
         let wasInFlight = inFlight
-        var latest = (order: 0, hasProgress: false), advanced = 0, sample: Int64?
+        var latest = (order: 0, hasProgress: false)
+        var advanced = 0
+        var sample: Int64?
         while base < number, let first = segments.first, first.isSent {
             if !first.isSelectivelyAcknowledged {
                 latest = (max(latest.order, first.order), true)
@@ -140,13 +163,17 @@ struct StreamSender {
         }
         guard latest.hasProgress else { return }
         stuckSince = sentCount > 0 ? now : nil
-        if let sample { estimate.sample(sample, acknowledged: base, next: base + sentCount) }
+        if let sample {
+            estimate.sample(sample, acknowledged: base, next: base + sentCount)
+        }
         if advanced > 0 {
             backoff = 0
             hasProbed = false
             grow(by: advanced, wasInFlight: wasInFlight)
             if let end = recoversUntil, base >= end {
-                if !hasTimedOut { window = max(2, min(window, threshold)) }
+                if !hasTimedOut {
+                    window = max(2, min(window, threshold))
+                }
                 recoversUntil = nil
                 hasTimedOut = false
             }
@@ -180,18 +207,24 @@ struct StreamReceiver {
 
     /// - Returns: The payloads that can now be delivered, and whether to acknowledge immediately.
     mutating func receive(_ number: Int, _ payload: StreamPayload?) -> (ready: [StreamPayload], isUrgent: Bool) {
-        guard number >= expected, outOfOrder.count < 256, !outOfOrder.contains(where: { $0.number == number }) else { return ([], true) }
+        guard number >= expected, outOfOrder.count < 256, !outOfOrder.contains(where: { $0.number == number }) else {
+            return ([], true)
+        }
         guard number == expected else {
             outOfOrder.insert((number, payload), at: outOfOrder.firstIndex { $0.number > number } ?? outOfOrder.count)
             return ([], true)
         }
         let hadGap = !outOfOrder.isEmpty
         var ready: [StreamPayload] = []
-        if let payload { ready.append(payload) }
+        if let payload {
+            ready.append(payload)
+        }
         expected += 1
         while let first = outOfOrder.first, first.number == expected {
             outOfOrder.removeFirst()
-            if let payload = first.payload { ready.append(payload) }
+            if let payload = first.payload {
+                ready.append(payload)
+            }
             expected += 1
         }
         return (ready, hadGap)

@@ -27,7 +27,9 @@ package struct StoreFixture {
     }
 
     /// Returns the upper half of a hash. The store keeps only that half, so iteration reports hashes in this form.
-    package static func storedHash(_ hash: UInt64) -> UInt64 { hash & ~0xFFFF_FFFF }
+    package static func storedHash(_ hash: UInt64) -> UInt64 {
+        hash & ~0xFFFF_FFFF
+    }
 
     @discardableResult
     package func apply(_ key: TestKey, _ stamp: Stamp, bytes: Int = 10, ttl: Duration? = nil, now: Tick = now) -> WriteResult {
@@ -44,14 +46,24 @@ package struct StoreFixture {
         store.withValue(key.id, key.bytes, now: now) { info, _ in info }
     }
 
-    package func drop(_ key: TestKey) -> Bool { store.drop(key.id, key.bytes) }
-    package func storedInfo(_ key: TestKey) -> EntryInfo? { store.storedInfo(key.id, key.bytes) }
-    package func knownStamp(_ key: TestKey) -> Stamp { store.knownStamp(key.id, key.bytes) }
+    package func drop(_ key: TestKey) -> Bool {
+        store.drop(key.id, key.bytes)
+    }
+
+    package func storedInfo(_ key: TestKey) -> EntryInfo? {
+        store.storedInfo(key.id, key.bytes)
+    }
+
+    package func knownStamp(_ key: TestKey) -> Stamp {
+        store.knownStamp(key.id, key.bytes)
+    }
 
     package func contents(of slot: Slot, betweenBuckets: (Int) -> Void = { _ in }) -> [(id: KeyID, key: [UInt8], info: EntryInfo)] {
         var seen: [(id: KeyID, key: [UInt8], info: EntryInfo)] = []
         for (number, bucket) in BucketIndex.all(of: slot).enumerated() {
-            if number > 0 { betweenBuckets(number) }
+            if number > 0 {
+                betweenBuckets(number)
+            }
             _ = store.readBucket(bucket, now: Self.now, valueBytesMax: { .max }) { id, key, info, _ in
                 seen.append((id, Array(key), info))
             }

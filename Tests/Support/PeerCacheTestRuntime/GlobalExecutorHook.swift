@@ -10,14 +10,18 @@ enum GlobalExecutorHook {
     private typealias Enqueue = @convention(thin) (UnownedJob) -> Void
     private typealias Hook = @convention(thin) (UnownedJob, Enqueue) -> Void
 
-    static func install() { installation }
+    static func install() {
+        installation
+    }
 
     private static let installation: Void = {
         guard let hook = dlsym(dlopen(nil, RTLD_LAZY), "swift_task_enqueueGlobal_hook") else {
             fatalError("This Swift runtime has no swift_task_enqueueGlobal_hook, which the simulated tests need")
         }
         hook.assumingMemoryBound(to: Hook?.self).pointee = { job, enqueueGlobally in
-            guard let runtime = CurrentRuntime.simulated as? TestRuntime, !runtime.isFinished else { return enqueueGlobally(job) }
+            guard let runtime = CurrentRuntime.simulated as? TestRuntime, !runtime.isFinished else {
+                return enqueueGlobally(job)
+            }
             // Run the job on the generic executor, as the global executor would. The ABI represents that executor as two zero words.
             runtime.execute { job.runSynchronously(on: unsafeBitCast((0, 0), to: UnownedSerialExecutor.self)) }
         }

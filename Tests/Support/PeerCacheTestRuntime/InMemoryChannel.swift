@@ -33,12 +33,15 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     private(set) var isActive = false
 
     init(
-        on loop: InMemoryEventLoop, local: SocketAddress?, remote: SocketAddress? = nil,
+        on loop: InMemoryEventLoop,
+        local: SocketAddress?,
+        remote: SocketAddress? = nil,
         childInitializer: SimulatedEventLoop.ChannelInitializer? = nil
     ) {
         self.loop = loop
         self.childInitializer = childInitializer
-        (localAddress, remoteAddress) = (local, remote)
+        localAddress = local
+        remoteAddress = remote
         closePromise = loop.makePromise()
         storedPipeline = ChannelPipeline(channel: self)
         loop.addCleanUp(for: self) { self.close(promise: nil) }
@@ -53,7 +56,11 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
 
     /// Setting `autoRead` makes a listener accept connections. Other options are ignored.
     func setOption<Option: ChannelOption>(_ option: Option, value: Option.Value) -> EventLoopFuture<Void> {
-        loop.submit { if option is ChannelOptions.Types.AutoReadOption, value as? Bool == true { self.becomeActive() } }
+        loop.submit {
+            if option is ChannelOptions.Types.AutoReadOption, value as? Bool == true {
+                self.becomeActive()
+            }
+        }
     }
 
     func getOption<Option: ChannelOption>(_ option: Option) -> EventLoopFuture<Option.Value> {
@@ -66,16 +73,23 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     func makeConnection(from address: SocketAddress, on clientLoop: InMemoryEventLoop) -> InMemoryChannel {
         let client = InMemoryChannel(on: clientLoop, local: address, remote: localAddress)
         let server = InMemoryChannel(on: loop, local: localAddress, remote: address)
-        (client.remote, server.remote) = (server, client)
+        client.remote = server
+        server.remote = client
         deliver(.connection(server))
         return client
     }
 
     /// Sets up the pipeline and starts reading. Must be called on the event loop.
     func activate(_ initializer: SimulatedEventLoop.ChannelInitializer) -> EventLoopFuture<Void> {
-        guard !isClosed else { return loop.makeFailedFuture(ChannelError.ioOnClosedChannel) }
+        guard !isClosed else {
+            return loop.makeFailedFuture(ChannelError.ioOnClosedChannel)
+        }
         return initializer(self).always { result in
-            if case .success = result { self.becomeActive() } else { self.close(promise: nil) }
+            if case .success = result {
+                self.becomeActive()
+            } else {
+                self.close(promise: nil)
+            }
         }
     }
 
@@ -105,10 +119,17 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
             case .bytes(let bytes):
                 guard !isClosed else { continue }
                 pipeline.fireChannelRead(bytes)
-                if !isClosed { pipeline.fireChannelReadComplete() }
-            case .endOfStream: close(promise: nil)
+                if !isClosed {
+                    pipeline.fireChannelReadComplete()
+                }
+            case .endOfStream:
+                close(promise: nil)
             case .connection(let child):
-                if let childInitializer, !isClosed { _ = child.activate(childInitializer) } else { child.close(promise: nil) }
+                if let childInitializer, !isClosed {
+                    _ = child.activate(childInitializer)
+                } else {
+                    child.close(promise: nil)
+                }
             }
         }
     }
@@ -116,7 +137,11 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
 
 extension InMemoryChannel: ChannelCore {
     func write0(_ data: NIOAny, promise: EventLoopPromise<Void>?) {
-        if remote == nil { promise?.fail(ChannelError.outputClosed) } else { unflushed.append((unwrapData(data), promise)) }
+        if remote == nil {
+            promise?.fail(ChannelError.outputClosed)
+        } else {
+            unflushed.append((unwrapData(data), promise))
+        }
     }
 
     func flush0() {
@@ -124,22 +149,39 @@ extension InMemoryChannel: ChannelCore {
         let writes = unflushed
         unflushed = []
         var bytes = ByteBuffer()
-        for write in writes { bytes.writeImmutableBuffer(write.bytes) }
+        for write in writes {
+            bytes.writeImmutableBuffer(write.bytes)
+        }
         remote.deliver(.bytes(bytes), from: loop)
-        for write in writes { write.promise?.succeed() }
+        for write in writes {
+            write.promise?.succeed()
+        }
     }
 
     func close0(error: any Error, mode: CloseMode, promise: EventLoopPromise<Void>?) {
-        guard !isClosed else { return promise?.fail(ChannelError.alreadyClosed) ?? () }
-        let wasActive = isActive, writes = unflushed
-        if mode != .output { (isClosed, isActive) = (true, false) }
+        guard !isClosed else {
+            return promise?.fail(ChannelError.alreadyClosed) ?? ()
+        }
+        let wasActive = isActive
+        let writes = unflushed
+        if mode != .output {
+            isClosed = true
+            isActive = false
+        }
         remote?.deliver(.endOfStream, from: loop)
-        (remote, unflushed) = (nil, [])
-        for write in writes { write.promise?.fail(error) }
+        remote = nil
+        unflushed = []
+        for write in writes {
+            write.promise?.fail(error)
+        }
         promise?.succeed()
-        if mode == .output { return }
+        if mode == .output {
+            return
+        }
         loop.removeCleanUp(for: self)
-        if wasActive { pipeline.fireChannelInactive() }
+        if wasActive {
+            pipeline.fireChannelInactive()
+        }
         // As in NIO, remove the handlers later, because a handler may be calling this method.
         loop.execute {
             self.readAll()
@@ -148,12 +190,30 @@ extension InMemoryChannel: ChannelCore {
         }
     }
 
-    func localAddress0() throws -> SocketAddress { try localAddress ?? { throw ChannelError.unknownLocalAddress }() }
-    func remoteAddress0() throws -> SocketAddress { try remoteAddress ?? { throw ChannelError.operationUnsupported }() }
-    func register0(promise: EventLoopPromise<Void>?) { promise?.succeed() }
-    func bind0(to address: SocketAddress, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
-    func connect0(to address: SocketAddress, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
-    func triggerUserOutboundEvent0(_ event: Any, promise: EventLoopPromise<Void>?) { promise?.fail(ChannelError.operationUnsupported) }
+    func localAddress0() throws -> SocketAddress {
+        try localAddress ?? { throw ChannelError.unknownLocalAddress }()
+    }
+
+    func remoteAddress0() throws -> SocketAddress {
+        try remoteAddress ?? { throw ChannelError.operationUnsupported }()
+    }
+
+    func register0(promise: EventLoopPromise<Void>?) {
+        promise?.succeed()
+    }
+
+    func bind0(to address: SocketAddress, promise: EventLoopPromise<Void>?) {
+        promise?.fail(ChannelError.operationUnsupported)
+    }
+
+    func connect0(to address: SocketAddress, promise: EventLoopPromise<Void>?) {
+        promise?.fail(ChannelError.operationUnsupported)
+    }
+
+    func triggerUserOutboundEvent0(_ event: Any, promise: EventLoopPromise<Void>?) {
+        promise?.fail(ChannelError.operationUnsupported)
+    }
+
     func read0() {}
     func channelRead0(_ data: NIOAny) {}
     func errorCaught0(error: any Error) {}

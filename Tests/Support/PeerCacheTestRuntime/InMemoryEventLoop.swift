@@ -20,7 +20,9 @@ final class InMemoryEventLoop: SimulatedEventLoop {
     let runtime: TestRuntime
     private let state = Lock(State())
 
-    init(runtime: TestRuntime) { self.runtime = runtime }
+    init(runtime: TestRuntime) {
+        self.runtime = runtime
+    }
 
     // MARK: Running work
 
@@ -28,13 +30,17 @@ final class InMemoryEventLoop: SimulatedEventLoop {
 
     var now: NIODeadline { .uptimeNanoseconds(UInt64(runtime.monotonicNanoseconds)) }
 
-    func execute(_ task: @escaping @Sendable () -> Void) { runtime.execute { self.run(task) } }
+    func execute(_ task: @escaping @Sendable () -> Void) {
+        runtime.execute { self.run(task) }
+    }
 
     /// Runs `work` on this event loop, or defers it if the loop is paused. Must be called on the runtime's thread.
     func run(_ work: @escaping TestRuntime.Work) {
         let mayRun = state.withLock { state in
             state.isRunningWork = !state.isPaused
-            if state.isPaused { state.deferred.append(work) }
+            if state.isPaused {
+                state.deferred.append(work)
+            }
             return state.isRunningWork
         }
         guard mayRun else { return }
@@ -45,10 +51,15 @@ final class InMemoryEventLoop: SimulatedEventLoop {
     func setPaused(_ isPaused: Bool) {
         runtime.execute {
             let deferred = self.state.withLock { state in
-                defer { (state.isPaused, state.deferred) = (isPaused, []) }
+                defer {
+                    state.isPaused = isPaused
+                    state.deferred = []
+                }
                 return state.deferred
             }
-            for work in deferred { self.run(work) }
+            for work in deferred {
+                self.run(work)
+            }
         }
     }
 
@@ -93,7 +104,9 @@ final class InMemoryEventLoop: SimulatedEventLoop {
             state.cleanUps[ObjectIdentifier(resource)] = cleanUp
             return state.isShutDown
         }
-        if isShutDown { execute(cleanUp) }
+        if isShutDown {
+            execute(cleanUp)
+        }
     }
 
     /// Unregisters a clean-up action. Returns false if the action was no longer registered.
@@ -110,7 +123,9 @@ final class InMemoryEventLoop: SimulatedEventLoop {
                 state.isShutDown = true
                 return Array(state.cleanUps.values)
             }
-            for cleanUp in cleanUps { cleanUp() }
+            for cleanUp in cleanUps {
+                cleanUp()
+            }
         }
     }
 

@@ -20,12 +20,19 @@ final class InMemoryNetwork: Sendable {
     private let state = Lock(State())
 
     func listen(
-        at address: PeerAddress, on loop: InMemoryEventLoop, childInitializer: @escaping SimulatedEventLoop.ChannelInitializer
+        at address: PeerAddress,
+        on loop: InMemoryEventLoop,
+        childInitializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) throws -> any Channel {
         let port = address.port == 0 ? ephemeralPort() : Int(address.port)
-        guard state.withLock({ $0.listeners[port] == nil }) else { throw IOError(errnoCode: EADDRINUSE, reason: "bind") }
+        guard state.withLock({ $0.listeners[port] == nil }) else {
+            throw IOError(errnoCode: EADDRINUSE, reason: "bind")
+        }
         let listener = InMemoryChannel(
-            on: loop, local: try SocketAddress(ipAddress: address.host, port: port), childInitializer: childInitializer)
+            on: loop,
+            local: try SocketAddress(ipAddress: address.host, port: port),
+            childInitializer: childInitializer
+        )
         state.withLock { $0.listeners[port] = listener }
         listener.closeFuture.whenComplete { _ in self.state.withLock { $0.listeners[port] = nil } }
         return listener
@@ -33,7 +40,9 @@ final class InMemoryNetwork: Sendable {
 
     /// Must be called on `loop`. As with TCP, connecting succeeds even if the listener's event loop is paused.
     func connect(
-        to address: PeerAddress, on loop: InMemoryEventLoop, initializer: @escaping SimulatedEventLoop.ChannelInitializer
+        to address: PeerAddress,
+        on loop: InMemoryEventLoop,
+        initializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) -> EventLoopFuture<any Channel> {
         loop.scheduleTask(in: .nanoseconds(Self.latencyNanoseconds)) {}.futureResult.flatMapThrowing {
             guard let listener = self.state.withLock({ $0.listeners[Int(address.port)] }) else {
@@ -49,12 +58,20 @@ final class InMemoryNetwork: Sendable {
             guard let source, !state.blocked.isEmpty else { return false }
             return state.blocked[[ObjectIdentifier(source), ObjectIdentifier(target)]]?.append(delivery) != nil
         }
-        if !isBlocked { delivery() }
+        if !isBlocked {
+            delivery()
+        }
     }
 
     fileprivate func setLink(_ link: Set<ObjectIdentifier>, isBlocked: Bool) {
         let waiting = state.withLock { $0.blocked.removeValue(forKey: link) } ?? []
-        if isBlocked { state.withLock { $0.blocked[link] = waiting } } else { for delivery in waiting { delivery() } }
+        if isBlocked {
+            state.withLock { $0.blocked[link] = waiting }
+        } else {
+            for delivery in waiting {
+                delivery()
+            }
+        }
     }
 
     private func ephemeralPort() -> Int {

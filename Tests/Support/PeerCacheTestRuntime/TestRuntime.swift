@@ -20,7 +20,9 @@ package final class TestRuntime: Sendable {
         let deadline: Int64
         let sequenceNumber: Int
 
-        static func < (lhs: Timer, rhs: Timer) -> Bool { (lhs.deadline, lhs.sequenceNumber) < (rhs.deadline, rhs.sequenceNumber) }
+        static func < (lhs: Timer, rhs: Timer) -> Bool {
+            (lhs.deadline, lhs.sequenceNumber) < (rhs.deadline, rhs.sequenceNumber)
+        }
     }
 
     private struct State {
@@ -47,13 +49,17 @@ package final class TestRuntime: Sendable {
         }
 
         mutating func nextDeadline() -> Int64? {
-            while let timer = timers.min, timerWork[timer] == nil { timers.removeMin() }
+            while let timer = timers.min, timerWork[timer] == nil {
+                timers.removeMin()
+            }
             return timers.min?.deadline
         }
 
         /// Advances the clock and returns the next job to run. Returns nil if there is no job.
         mutating func next() -> Work? {
-            if isFinished { return takeReady() }
+            if isFinished {
+                return takeReady()
+            }
             if ready.isEmpty {
                 for wakeUp in progressWaiters {
                     let nextEvent = min(nextDeadline() ?? .max, now + TestRuntime.idleWaitNanoseconds)
@@ -64,7 +70,9 @@ package final class TestRuntime: Sendable {
             }
             while let timer = timers.min, timer.deadline <= now {
                 timers.removeMin()
-                if let work = timerWork.removeValue(forKey: timer) { ready.append(work) }
+                if let work = timerWork.removeValue(forKey: timer) {
+                    ready.append(work)
+                }
             }
             now += TestRuntime.jobNanoseconds
             return takeReady()
@@ -101,20 +109,32 @@ package final class TestRuntime: Sendable {
         let runtime = TestRuntime()
         var failure: (any Error)?
         await withTaskExecutorPreference(runtime) {
-            do { try await body() } catch { failure = error }
+            do {
+                try await body()
+            } catch {
+                failure = error
+            }
             await runtime.finish()
         }
         // Yield to move the caller off the runtime's thread, because the runtime's clock has stopped.
         await Task.yield()
-        if let failure { throw failure }
+        if let failure {
+            throw failure
+        }
     }
 
     /// Lets cancelled tasks and closing connections end, then stops the clock.
     private func finish() async {
-        for loop in state.withLock({ $0.eventLoops }) { loop.shutDown() }
+        for loop in state.withLock({ $0.eventLoops }) {
+            loop.shutDown()
+        }
         try? await sleep(for: .milliseconds(1))
         let abandoned = state.withLock { state in
-            defer { (state.isFinished, state.eventLoops, state.timerWork) = (true, [], [:]) }
+            defer {
+                state.isFinished = true
+                state.eventLoops = []
+                state.timerWork = [:]
+            }
             return state.timerWork
         }
         // The closures are released outside the lock, because a deinitializer may call the runtime.
@@ -124,9 +144,13 @@ package final class TestRuntime: Sendable {
     var isFinished: Bool { state.withLock { $0.isFinished } }
 
     @discardableResult
-    func schedule(at deadline: Int64, _ work: @escaping Work) -> Timer { update { $0.addTimer(at: deadline, work) } }
+    func schedule(at deadline: Int64, _ work: @escaping Work) -> Timer {
+        update { $0.addTimer(at: deadline, work) }
+    }
 
-    func cancel(_ timer: Timer) { _ = state.withLock { $0.timerWork.removeValue(forKey: timer) } }
+    func cancel(_ timer: Timer) {
+        _ = state.withLock { $0.timerWork.removeValue(forKey: timer) }
+    }
 
     /// Changes the state, and starts the runtime's thread if it is not running. The thread exits whenever it has nothing to do.
     private func update<Result>(_ change: (inout State) -> Result) -> Result {
@@ -137,7 +161,11 @@ package final class TestRuntime: Sendable {
         if !hadThread {
             let thread = Thread {
                 Self.lowerThreadPriority()
-                CurrentRuntime.withSimulated(self) { while let work = self.takeWork() { work() } }
+                CurrentRuntime.withSimulated(self) {
+                    while let work = self.takeWork() {
+                        work()
+                    }
+                }
             }
             thread.stackSize = 8 << 20
             thread.start()
@@ -184,9 +212,13 @@ extension TestRuntime: SimulatedRuntime {
         try await suspend { timer = schedule(at: deadline(after: duration.nanosecondsSaturating), $0) }
     }
 
-    package func waitForProgress() async throws { try await suspend { wakeUp in update { $0.progressWaiters.append(wakeUp) } } }
+    package func waitForProgress() async throws {
+        try await suspend { wakeUp in update { $0.progressWaiters.append(wakeUp) } }
+    }
 
-    package func execute(_ work: @escaping @Sendable () -> Void) { update { $0.ready.append(work) } }
+    package func execute(_ work: @escaping @Sendable () -> Void) {
+        update { $0.ready.append(work) }
+    }
 
     package func makeEventLoop() -> any SimulatedEventLoop {
         let loop = InMemoryEventLoop(runtime: self)
@@ -195,7 +227,9 @@ extension TestRuntime: SimulatedRuntime {
     }
 
     /// Limits the delay to a hundred years so that the clock cannot overflow.
-    func deadline(after nanoseconds: Int64) -> Int64 { monotonicNanoseconds + min(max(0, nanoseconds), 36_500 * Self.startNanoseconds) }
+    func deadline(after nanoseconds: Int64) -> Int64 {
+        monotonicNanoseconds + min(max(0, nanoseconds), 36_500 * Self.startNanoseconds)
+    }
 }
 
 extension TestRuntime: TaskExecutor {

@@ -19,7 +19,9 @@ struct ConditionTimeoutError: Error, CustomStringConvertible {
 func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws -> Bool) async throws {
     let deadline = ClusterClock.monotonicNanoseconds + Int64(seconds) * 1_000_000_000
     while ClusterClock.monotonicNanoseconds < deadline {
-        if try await condition() { return }
+        if try await condition() {
+            return
+        }
         if let runtime = CurrentRuntime.simulated {
             try await runtime.waitForProgress()
         } else {
@@ -32,21 +34,26 @@ func eventually(_ what: String, seconds: Int = 20, _ condition: () async throws 
 /// Calls `withTestCluster` with the settings of `testConfiguration()`. A peer that the test starts separately with those settings can then
 /// join the cluster.
 func withCluster<Result: Sendable>(
-    of count: Int, configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
+    of count: Int,
+    configure: @escaping @Sendable (inout CachePeerConfiguration) -> Void = { _ in },
     _ body: ([CachePeer]) async throws -> Result
 ) async throws -> Result {
     try await withTestCluster(count, configure: { $0 = testConfiguration(configure) }) { try await body($0.peers) }
 }
 
 /// Returns an in-memory event loop in a simulated test, and NIO's shared event loops otherwise.
-func testEventLoopGroup() -> any EventLoopGroup { CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup.singleton }
+func testEventLoopGroup() -> any EventLoopGroup {
+    CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup.singleton
+}
 
 /// Runs a peer until `body` ends, then shuts it down gracefully and waits for that.
 func withGracefulShutdown(_ peer: CachePeer, _ body: () async throws -> Void) async throws {
     let services = ServiceGroup(services: [peer], logger: testConfiguration().logger)
     try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask { try await services.run() }
-        do { try await body() } catch {
+        do {
+            try await body()
+        } catch {
             group.cancelAll()
             throw error
         }
@@ -56,7 +63,9 @@ func withGracefulShutdown(_ peer: CachePeer, _ body: () async throws -> Void) as
 }
 
 func testConfiguration(
-    seeds: [String] = [], cluster: String = "test", _ configure: (inout CachePeerConfiguration) -> Void = { _ in }
+    seeds: [String] = [],
+    cluster: String = "test",
+    _ configure: (inout CachePeerConfiguration) -> Void = { _ in }
 ) -> CachePeerConfiguration {
     var configuration = CachePeerConfiguration(cluster: cluster)
     configuration.bind = .init(host: "127.0.0.1", port: 0)
@@ -81,7 +90,9 @@ extension Cache where Value: Equatable {
 /// Expects `body` to throw a `PeerCacheError` with the given code, and returns the error.
 @discardableResult
 func expectError(
-    _ code: PeerCacheError.Code, sourceLocation: SourceLocation = #_sourceLocation, _ body: () async throws -> Void
+    _ code: PeerCacheError.Code,
+    sourceLocation: SourceLocation = #_sourceLocation,
+    _ body: () async throws -> Void
 ) async throws -> PeerCacheError? {
     do {
         try await body()

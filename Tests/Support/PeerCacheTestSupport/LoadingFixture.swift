@@ -15,21 +15,27 @@ final class TestSource: Sendable {
         /// Loads hang until the test selects another result.
         case hang
     }
+
     struct Unavailable: Error {}
 
     private let state = Lock<(answer: Behavior, loads: Int)>((.value(nil), 0))
 
     var loads: Int { state.withLock { $0.loads } }
 
-    func answers(_ answer: Behavior) { state.withLock { $0.answer = answer } }
+    func answers(_ answer: Behavior) {
+        state.withLock { $0.answer = answer }
+    }
 
     func load() async throws -> String? {
         state.withLock { $0.loads += 1 }
         while true {
             switch state.withLock({ $0.answer }) {
-            case .value(let value): return value
-            case .failure: throw Unavailable()
-            case .hang: try await ClusterClock.sleep(for: .milliseconds(5))
+            case .value(let value):
+                return value
+            case .failure:
+                throw Unavailable()
+            case .hang:
+                try await ClusterClock.sleep(for: .milliseconds(5))
             }
         }
     }
@@ -37,7 +43,10 @@ final class TestSource: Sendable {
 
 /// A fixture for loader tests: a cluster in which every peer has the same cache, configured to keep expired values.
 struct LoadingFixture: Sendable {
-    enum Kind: Sendable, CaseIterable { case fast, strict }
+    enum Kind: Sendable, CaseIterable {
+        case fast
+        case strict
+    }
 
     let peers: [CachePeer]
     let caches: [Cache<Int, String>]
@@ -45,15 +54,20 @@ struct LoadingFixture: Sendable {
 
     /// Runs `body` with a new fixture. The cache's `ttl` and `staleFor` default to 60 seconds.
     static func with(
-        _ kind: Kind, hasLoader: Bool = true, _ change: @escaping @Sendable (inout CacheOptions) -> Void = { _ in },
+        _ kind: Kind,
+        hasLoader: Bool = true,
+        _ change: @escaping @Sendable (inout CacheOptions) -> Void = { _ in },
         _ body: (LoadingFixture) async throws -> Void
     ) async throws {
         let source = TestSource()
         var options = kind == .strict ? CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) : CacheOptions(nearFor: .zero)
-        (options.ttl, options.staleFor) = (.seconds(60), .seconds(60))
+        options.ttl = .seconds(60)
+        options.staleFor = .seconds(60)
         change(&options)
         var loader: (@Sendable (Int) async throws -> String?)?
-        if hasLoader { loader = { _ in try await source.load() } }
+        if hasLoader {
+            loader = { _ in try await source.load() }
+        }
         try await withPeers(kind) { peers in
             let caches: [Cache<Int, String>] = peers.map { peer in
                 peer.cache("c", key: Int.self, value: String.self, options: options, loader: loader)
@@ -66,7 +80,15 @@ struct LoadingFixture: Sendable {
     /// Runs `body` with a cluster that is large enough for a cache of the given kind.
     static func withPeers(_ kind: Kind, _ body: ([CachePeer]) async throws -> Void) async throws {
         let isStrict = kind == .strict
-        try await withCluster(of: isStrict ? 3 : 2, configure: { if isStrict { $0.minimumPeers = 2 } }, body)
+        try await withCluster(
+            of: isStrict ? 3 : 2,
+            configure: {
+                if isStrict {
+                    $0.minimumPeers = 2
+                }
+            },
+            body
+        )
     }
 
     /// Waits until all peers are ready and all slots are available.
@@ -78,7 +100,8 @@ struct LoadingFixture: Sendable {
     func storeOnAllPeers(_ value: String, _ key: Int = 1, secondsAgo seconds: UInt64) {
         let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
         for cache in caches {
-            let key = cache.untyped.key(key.keyBytes), ttl = cache.untyped.options.ttl
+            let key = cache.untyped.key(key.keyBytes)
+            let ttl = cache.untyped.options.ttl
             _ = key.withView { key in
                 ByteBuffer(string: value).withUnsafeReadableBytes {
                     cache.untyped.apply(.value($0, ttl: ttl, .explicit), to: key, stamp: Stamp(clock: clock, origin: 1))
@@ -89,7 +112,9 @@ struct LoadingFixture: Sendable {
 
     /// Expects every peer to read `value` for `key`.
     func expect(_ value: String?, _ key: Int = 1, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-        for cache in caches { try await cache.expect(key, value, sourceLocation: sourceLocation) }
+        for cache in caches {
+            try await cache.expect(key, value, sourceLocation: sourceLocation)
+        }
     }
 
     func expectFailure(_ key: Int = 1, sourceLocation: SourceLocation = #_sourceLocation) async {

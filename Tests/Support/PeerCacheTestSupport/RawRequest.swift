@@ -4,7 +4,11 @@ import PeerCacheWireSamples
 /// A TCP client that sends raw bytes to a loopback port and reads until the server closes the connection. Its calls block, so ``roundTrip(_:_:)``
 /// runs them on a separate thread.
 final class RawRequest {
-    struct SyscallError: Error { let call: String, errno: CInt }
+    struct SyscallError: Error {
+        let call: String
+        let errno: CInt
+    }
+
     private let descriptor: CInt
 
     init(port: Int) throws {
@@ -19,16 +23,22 @@ final class RawRequest {
         let result = withUnsafePointer(to: &address) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { connect(descriptor, $0, size) }
         }
-        guard result == 0 else { throw SyscallError(call: "connect", errno: errno) }
+        guard result == 0 else {
+            throw SyscallError(call: "connect", errno: errno)
+        }
     }
 
-    deinit { close(descriptor) }
+    deinit {
+        close(descriptor)
+    }
 
     func send(_ text: String) {
         var bytes = Array(text.utf8)[...]
         while !bytes.isEmpty {
             let count = bytes.withUnsafeBytes { Foundation.send(descriptor, $0.baseAddress, $0.count, CInt(MSG_NOSIGNAL)) }
-            if count <= 0 { return }  // The server has closed the connection, but its response may still be readable.
+            if count <= 0 {
+                return
+            }  // The server has closed the connection, but its response may still be readable.
             bytes = bytes.dropFirst(count)
         }
     }
@@ -39,9 +49,15 @@ final class RawRequest {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         while true {
             let count = recv(descriptor, &buffer, buffer.count, 0)
-            if count < 0, errno == ECONNRESET { break }
-            guard count >= 0 else { throw SyscallError(call: "recv", errno: errno) }
-            if count == 0 { break }
+            if count < 0, errno == ECONNRESET {
+                break
+            }
+            guard count >= 0 else {
+                throw SyscallError(call: "recv", errno: errno)
+            }
+            if count == 0 {
+                break
+            }
             all += buffer[..<count]
         }
         return String(decoding: all, as: UTF8.self)

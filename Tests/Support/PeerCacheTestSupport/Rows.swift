@@ -7,9 +7,12 @@ final class Rows: Sendable {
     subscript(id: Int) -> String? {
         get { state.withLock { $0.rows[id] } }
     }
+
     var queries: Int { state.withLock { $0.queries } }
 
-    func set(_ id: Int, _ row: String?) { state.withLock { $0.rows[id] = row } }
+    func set(_ id: Int, _ row: String?) {
+        state.withLock { $0.rows[id] = row }
+    }
 
     func query(_ id: Int) -> String? {
         state.withLock { state in

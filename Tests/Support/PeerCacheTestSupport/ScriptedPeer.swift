@@ -20,7 +20,11 @@ final class ScriptedPeer: Sendable {
     private let directory = ConnectionDirectory()
 
     private init(
-        id: PeerID, seed: PeerAddress, weight: UInt16, group: any EventLoopGroup, script: @escaping Script,
+        id: PeerID,
+        seed: PeerAddress,
+        weight: UInt16,
+        group: any EventLoopGroup,
+        script: @escaping Script,
         answer: @escaping Responder
     ) throws {
         self.id = id
@@ -31,7 +35,11 @@ final class ScriptedPeer: Sendable {
         var transport = TransportConfiguration(
             handshake: try HandshakeConfiguration(cluster: configuration.cluster, security: security, me: id),
             settings: SettingsFingerprint(hashKey: try HashKey(nil, security: security, cluster: configuration.cluster).fingerprint),
-            bind: record.address, record: record, group: group, logger: configuration.logger)
+            bind: record.address,
+            record: record,
+            group: group,
+            logger: configuration.logger
+        )
         transport.discovery = { [seed] }
         handler = Handler(script: script, answer: answer)
         self.transport = PeerTransport(transport, clock: ClusterClock(), directory: directory, requestHandler: handler)
@@ -43,15 +51,23 @@ final class ScriptedPeer: Sendable {
     /// If both peers dial, they keep only the connection that the peer with the lower ID dialled. The scripted peer's ID is lower than any
     /// real peer's ID, so its connection always stays open.
     static func join(
-        _ peer: CachePeer, weight: UInt16, group: any EventLoopGroup = testEventLoopGroup(), script: @escaping Script = { _ in nil },
+        _ peer: CachePeer,
+        weight: UInt16,
+        group: any EventLoopGroup = testEventLoopGroup(),
+        script: @escaping Script = { _ in nil },
         answer: @escaping Responder = { _, _ in false },
         _ body: (ScriptedPeer, PeerConnection) async throws -> Void
     ) async throws {
         let address = try #require(peer.address.flatMap { PeerAddress($0) })
         let peerID = peer.cluster.me
         let scripted = try ScriptedPeer(
-            id: PeerID(high: 0, low: .random(in: .min ... .max)), seed: address, weight: weight, group: group, script: script,
-            answer: answer)
+            id: PeerID(high: 0, low: .random(in: .min ... .max)),
+            seed: address,
+            weight: weight,
+            group: group,
+            script: script,
+            answer: answer
+        )
         let transport = scripted.transport
         _ = try await transport.start()
         let discovery = Task { await transport.run() }
@@ -70,10 +86,14 @@ final class ScriptedPeer: Sendable {
     }
 
     /// Returns the current connection to `peer`, if there is one.
-    func connection(to peer: PeerID) -> PeerConnection? { directory.connection(to: peer) }
+    func connection(to peer: PeerID) -> PeerConnection? {
+        directory.connection(to: peer)
+    }
 
     /// Returns the number of requests of the given kind received so far.
-    func count(of kind: RequestKind) -> Int { handler.kinds.withLock { $0.count { $0 == kind } } }
+    func count(of kind: RequestKind) -> Int {
+        handler.kinds.withLock { $0.count { $0 == kind } }
+    }
 
     /// The number of lease renewals received so far. Renewals are acknowledged without consulting the script.
     var renewalCount: Int { handler.renewals.withLock { $0 } }
@@ -94,9 +114,13 @@ final class ScriptedPeer: Sendable {
                 renewals.withLock { $0 += 1 }
                 return connection.respond(WireResponse(id: request.id, status: .ok))
             }
-            if request.kind == .noteReads { return }
+            if request.kind == .noteReads {
+                return
+            }
             kinds.withLock { $0.append(request.kind) }
-            if answer(request, connection) { return }
+            if answer(request, connection) {
+                return
+            }
             guard request.id != 0, let status = script(request.kind) else { return }
             var body: [UInt8] = []
             if request.kind == .claim, status == .ok {
@@ -109,6 +133,7 @@ final class ScriptedPeer: Sendable {
                 connection.respond(response)
             }
         }
+
         func cancelled(requestID: UInt64, on connection: PeerConnection) {}
         func invalidated(_ invalidation: WireInvalidation, by peer: PeerID) {}
         func closed(_ connection: PeerConnection) {}

@@ -6,7 +6,11 @@ public import Testing
 ///
 /// The trait also schedules the tests, so that CPU-bound tests cannot make real-time tests miss their deadlines.
 public struct ExecutionTrait: TestTrait, SuiteTrait, TestScoping {
-    enum Mode { case parallel, simulated, realTime }
+    enum Mode {
+        case parallel
+        case simulated
+        case realTime
+    }
 
     fileprivate let mode: Mode
 
@@ -23,7 +27,11 @@ public struct ExecutionTrait: TestTrait, SuiteTrait, TestScoping {
     }
 
     /// Waits until the scheduler admits the test, and runs each of its cases in the chosen mode.
-    public func provideScope(for test: Test, testCase: Test.Case?, performing function: @Sendable @concurrent () async throws -> Void)
+    public func provideScope(
+        for test: Test,
+        testCase: Test.Case?,
+        performing function: @Sendable @concurrent () async throws -> Void
+    )
         async throws
     {
         #if DEBUG

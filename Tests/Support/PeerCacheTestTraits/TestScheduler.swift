@@ -15,9 +15,15 @@ actor TestScheduler {
     nonisolated func run(_ mode: Mode, _ body: @Sendable @concurrent () async throws -> Void) async throws {
         await acquire(mode)
         var failure: (any Error)?
-        do { try await body() } catch { failure = error }
+        do {
+            try await body()
+        } catch {
+            failure = error
+        }
         await release(mode)
-        if let failure { throw failure }
+        if let failure {
+            throw failure
+        }
     }
 
     private func acquire(_ mode: Mode) async {
@@ -53,9 +59,12 @@ actor TestScheduler {
             return realTimeCount == 0 && parallelCount + simulatedCount < limit
         }
         switch mode {
-        case .parallel: return parallelCount < coreCount && realTimeCount == 0
-        case .realTime: return parallelCount == 0 && realTimeCount == 0
-        case .simulated: return parallelCount + simulatedCount < coreCount
+        case .parallel:
+            return parallelCount < coreCount && realTimeCount == 0
+        case .realTime:
+            return parallelCount == 0 && realTimeCount == 0
+        case .simulated:
+            return parallelCount + simulatedCount < coreCount
         }
     }
 }

@@ -17,16 +17,26 @@ package enum OwnedMessage: Hashable, Sendable {
 
     package init(_ message: WireMessage) {
         switch message {
-        case .hello(let hello): self = .hello(hello.record, hello.settings)
-        case .gossip(let gossip): self = .gossip(gossip)
-        case .invalidation(let wire): self = .invalidation(wire)
-        case .request(let request): self = .request(OwnedRequest(request))
-        case .unknownRequest(let id): self = .unknownRequest(id: id)
-        case .response(let response): self = .response(OwnedResponse(response))
-        case .chunk(let id, let isResponse, let bytes): self = .chunk(id: id, isResponse: isResponse, bytes: Array(bytes))
-        case .chunksAcknowledged(let chunks): self = .taken(chunks: chunks)
-        case .cancel(let id): self = .cancel(id: id)
-        case .goodbye(let goodbye): self = .goodbye(goodbye)
+        case .hello(let hello):
+            self = .hello(hello.record, hello.settings)
+        case .gossip(let gossip):
+            self = .gossip(gossip)
+        case .invalidation(let wire):
+            self = .invalidation(wire)
+        case .request(let request):
+            self = .request(OwnedRequest(request))
+        case .unknownRequest(let id):
+            self = .unknownRequest(id: id)
+        case .response(let response):
+            self = .response(OwnedResponse(response))
+        case .chunk(let id, let isResponse, let bytes):
+            self = .chunk(id: id, isResponse: isResponse, bytes: Array(bytes))
+        case .chunksAcknowledged(let chunks):
+            self = .taken(chunks: chunks)
+        case .cancel(let id):
+            self = .cancel(id: id)
+        case .goodbye(let goodbye):
+            self = .goodbye(goodbye)
         }
     }
 
@@ -37,16 +47,24 @@ package enum OwnedMessage: Hashable, Sendable {
             var hello = WireHello(record: record, settings: settings)
             hello.clockWeight = 1
             WireEncoder.hello(hello, append: append)
-        case .gossip(let gossip): WireEncoder.gossip(gossip, append: append)
-        case .invalidation(let wire): WireEncoder.invalidation(wire, append: append)
-        case .request(let request): request.withWire { WireEncoder.request($0, append: append) }
-        case .unknownRequest: break
-        case .response(let response): response.withWire { WireEncoder.response($0, append: append) }
+        case .gossip(let gossip):
+            WireEncoder.gossip(gossip, append: append)
+        case .invalidation(let wire):
+            WireEncoder.invalidation(wire, append: append)
+        case .request(let request):
+            request.withWire { WireEncoder.request($0, append: append) }
+        case .unknownRequest:
+            break
+        case .response(let response):
+            response.withWire { WireEncoder.response($0, append: append) }
         case .chunk(let id, let isResponse, let bytes):
             bytes.withUnsafeBytes { WireEncoder.chunk(id: id, isResponse: isResponse, bytes: $0, append: append) }
-        case .taken(let chunks): WireEncoder.acknowledge(chunks: chunks, append: append)
-        case .cancel(let id): WireEncoder.cancel(id: id, append: append)
-        case .goodbye(let goodbye): WireEncoder.goodbye(goodbye, append: append)
+        case .taken(let chunks):
+            WireEncoder.acknowledge(chunks: chunks, append: append)
+        case .cancel(let id):
+            WireEncoder.cancel(id: id, append: append)
+        case .goodbye(let goodbye):
+            WireEncoder.goodbye(goodbye, append: append)
         }
     }
 
@@ -54,15 +72,24 @@ package enum OwnedMessage: Hashable, Sendable {
     /// that order.
     package var rank: Int {
         switch self {
-        case .hello: 0
-        case .gossip: 1
-        case .invalidation: 2
-        case .request, .unknownRequest: 3
-        case .response: 4
-        case .chunk: 5
-        case .taken: 6
-        case .cancel: 7
-        case .goodbye: 8
+        case .hello:
+            0
+        case .gossip:
+            1
+        case .invalidation:
+            2
+        case .request, .unknownRequest:
+            3
+        case .response:
+            4
+        case .chunk:
+            5
+        case .taken:
+            6
+        case .cancel:
+            7
+        case .goodbye:
+            8
         }
     }
 }
@@ -85,7 +112,9 @@ package struct OwnedRequest: Hashable, Sendable {
     package var scheme: UInt32 = 0
     package var tags: [UInt8] = []
 
-    package init(kind: RequestKind) { self.kind = kind }
+    package init(kind: RequestKind) {
+        self.kind = kind
+    }
 
     init(_ wire: WireRequest) {
         kind = wire.kind

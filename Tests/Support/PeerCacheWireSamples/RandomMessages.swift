@@ -21,18 +21,25 @@ package struct RandomMessages {
     /// Returns a message of any kind except hello, which is only valid at the start of a connection.
     package func message(using random: inout some RandomNumberGenerator) -> OwnedMessage {
         switch random.next() % 16 {
-        case 0...5: .request(request(using: &random))
-        case 6...8: .response(response(using: &random))
-        case 9: .chunk(id: number(using: &random), isResponse: random.next() % 2 == 0, bytes: bytes(upTo: valueBytesMax, using: &random))
-        case 10, 11: .gossip(gossip(using: &random))
+        case 0...5:
+            .request(request(using: &random))
+        case 6...8:
+            .response(response(using: &random))
+        case 9:
+            .chunk(id: number(using: &random), isResponse: random.next() % 2 == 0, bytes: bytes(upTo: valueBytesMax, using: &random))
+        case 10, 11:
+            .gossip(gossip(using: &random))
         case 12, 13:
             .invalidation(
                 WireInvalidation(
                     random.next() % 8 == 0 ? .everything : .key(hash: number(using: &random), below: stamp(using: &random)),
-                    number: number(using: &random)))
+                    number: number(using: &random)
+                )
+            )
         case 14:
             random.next() % 2 == 0 ? .cancel(id: number(using: &random)) : .taken(chunks: Int(UInt32(truncatingIfNeeded: random.next())))
-        default: .goodbye(Goodbye(rawValue: UInt8(random.next() % 5)) ?? .idle)
+        default:
+            .goodbye(Goodbye(rawValue: UInt8(random.next() % 5)) ?? .idle)
         }
     }
 
@@ -51,7 +58,9 @@ package struct RandomMessages {
         request.cache = cache(using: &random)
         request.type = random.next() % 4 == 0 ? UInt32(truncatingIfNeeded: number(using: &random)) : 0
         request.key = bytes(upTo: WireLimits.keyBytesMax, using: &random)
-        if request.kind == .set || request.kind == .apply { request.value = bytes(upTo: valueBytesMax, using: &random) }
+        if request.kind == .set || request.kind == .apply {
+            request.value = bytes(upTo: valueBytesMax, using: &random)
+        }
         if request.kind == .getMany {
             for _ in 0..<Int(random.next() % UInt64(keysMax + 1)) {
                 bytes(upTo: 64, using: &random).withUnsafeBytes { WireKeys.append($0, to: &request.value) }
@@ -60,9 +69,15 @@ package struct RandomMessages {
         request.ttlMilliseconds = ttl(using: &random)
         request.stamp = stamp(using: &random)
         request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.near.rawValue : 0)
-        if random.next() % 8 == 0 { request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1) }
+        if random.next() % 8 == 0 {
+            request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1)
+        }
         // Never set both the lease and the placement, because earlier library versions read the lease from the placement field.
-        if request.kind == .fill { request.lease = max(1, number(using: &random)) } else { request.placement = number(using: &random) }
+        if request.kind == .fill {
+            request.lease = max(1, number(using: &random))
+        } else {
+            request.placement = number(using: &random)
+        }
         request.scheme = UInt32(truncatingIfNeeded: number(using: &random))
         request.tags = tags(using: &random)
         return request
@@ -78,42 +93,71 @@ package struct RandomMessages {
         response.value = bytes(upTo: valueBytesMax, using: &random)
         response.ttlMilliseconds = ttl(using: &random)
         response.stamp = stamp(using: &random)
-        if random.next() % 8 == 0 { response.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1) }
+        if random.next() % 8 == 0 {
+            response.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1)
+        }
         response.message = bytes(upTo: WireLimits.messageBytesMax, using: &random)
-        if response.status == .load { response.lease = max(1, number(using: &random)) } else { response.placement = number(using: &random) }
-        if random.next() % 2 == 0 { response.near = number(using: &random) }
-        if random.next() % 2 == 0 { response.copiedThrough = number(using: &random) }
-        if random.next() % 2 == 0 { response.miss = WireMiss.allCases.randomElement(using: &random) }
+        if response.status == .load {
+            response.lease = max(1, number(using: &random))
+        } else {
+            response.placement = number(using: &random)
+        }
+        if random.next() % 2 == 0 {
+            response.near = number(using: &random)
+        }
+        if random.next() % 2 == 0 {
+            response.copiedThrough = number(using: &random)
+        }
+        if random.next() % 2 == 0 {
+            response.miss = WireMiss.allCases.randomElement(using: &random)
+        }
         response.tags = tags(using: &random)
         return response
     }
 
     package func gossip(using random: inout some RandomNumberGenerator) -> GossipMessage {
-        let sequence = number(using: &random), placement = number(using: &random)
+        let sequence = number(using: &random)
+        let placement = number(using: &random)
         switch random.next() % 12 {
-        case 0: return .ping(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
-        case 1: return .ack(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
-        case 2: return .nack(sequence: sequence, updates: memberUpdates(using: &random))
-        case 3: return .relay(sequence: sequence, target: id(using: &random), updates: memberUpdates(using: &random))
-        case 4: return .updates(placement: placement, memberUpdates(using: &random))
+        case 0:
+            return .ping(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
+        case 1:
+            return .ack(sequence: sequence, placement: placement, updates: memberUpdates(using: &random))
+        case 2:
+            return .nack(sequence: sequence, updates: memberUpdates(using: &random))
+        case 3:
+            return .relay(sequence: sequence, target: id(using: &random), updates: memberUpdates(using: &random))
+        case 4:
+            return .updates(placement: placement, memberUpdates(using: &random))
         case 5:
             let step = Accusation.Step(rawValue: UInt8(random.next() % 3)) ?? .accuse
             return .accusation(Accusation(step, id(using: &random), incarnation: incarnation(using: &random)))
-        case 6: return .digest(TableDigest(low: placement, high: sequence, cutoff: number(using: &random)))
-        case 7: return .ranges(cutoff: placement, sums: (0..<64).map { _ in number(using: &random) })
+        case 6:
+            return .digest(TableDigest(low: placement, high: sequence, cutoff: number(using: &random)))
+        case 7:
+            return .ranges(cutoff: placement, sums: (0..<64).map { _ in number(using: &random) })
         case 8:
             let ids = Set((0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in id(using: &random) }).sorted()
             let entries = ids.map { id in
                 TableSummary.Entry(
-                    id: id, incarnation: incarnation(using: &random),
-                    status: MemberStatus(rawValue: UInt8(random.next() % 5)) ?? .alive)
+                    id: id,
+                    incarnation: incarnation(using: &random),
+                    status: MemberStatus(rawValue: UInt8(random.next() % 5)) ?? .alive
+                )
             }
             return .summary(
                 TableSummary(
-                    from: PeerID(high: 0, low: 0), through: PeerID(high: .max, low: number(using: &random)), entries: entries,
-                    isComplete: random.next() % 2 == 0, cutoff: placement))
-        case 9: return .fetch((0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in id(using: &random) })
-        case 10: return .unreachable(record(using: &random).address)
+                    from: PeerID(high: 0, low: 0),
+                    through: PeerID(high: .max, low: number(using: &random)),
+                    entries: entries,
+                    isComplete: random.next() % 2 == 0,
+                    cutoff: placement
+                )
+            )
+        case 9:
+            return .fetch((0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in id(using: &random) })
+        case 10:
+            return .unreachable(record(using: &random).address)
         default:
             let members = (0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in member(using: &random) }
             return .sync(members)
@@ -123,7 +167,10 @@ package struct RandomMessages {
     private func memberUpdates(using random: inout some RandomNumberGenerator) -> [MemberUpdate] {
         (0..<Int(random.next() % UInt64(membersMax + 1))).map { _ in
             MemberUpdate(
-                member(using: &random), accuser: UInt32(truncatingIfNeeded: number(using: &random)), withRecord: random.next() % 2 == 0)
+                member(using: &random),
+                accuser: UInt32(truncatingIfNeeded: number(using: &random)),
+                withRecord: random.next() % 2 == 0
+            )
         }
     }
 
@@ -161,22 +208,30 @@ package struct RandomMessages {
     /// Returns a 64-bit number of any magnitude, biased towards boundary values.
     package func number(using random: inout some RandomNumberGenerator) -> UInt64 {
         switch random.next() % 8 {
-        case 0: [0, 1, 127, 128, UInt64(UInt32.max), UInt64(UInt32.max) + 1, UInt64(Int64.max), .max].randomElement(using: &random) ?? 0
-        default: random.next() >> (random.next() % 64)
+        case 0:
+            [0, 1, 127, 128, UInt64(UInt32.max), UInt64(UInt32.max) + 1, UInt64(Int64.max), .max].randomElement(using: &random) ?? 0
+        default:
+            random.next() >> (random.next() % 64)
         }
     }
 
     private func bytes(upTo max: Int, using random: inout some RandomNumberGenerator) -> [UInt8] {
         let count: Int =
             switch random.next() % 8 {
-            case 0: 0
-            case 1: max
-            case 2: Int(random.next() % UInt64(max + 1))
-            default: Int(random.next() % UInt64(min(max, 40) + 1))
+            case 0:
+                0
+            case 1:
+                max
+            case 2:
+                Int(random.next() % UInt64(max + 1))
+            default:
+                Int(random.next() % UInt64(min(max, 40) + 1))
             }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(count + 8)
-        while bytes.count < count { withUnsafeBytes(of: random.next()) { bytes.append(contentsOf: $0) } }
+        while bytes.count < count {
+            withUnsafeBytes(of: random.next()) { bytes.append(contentsOf: $0) }
+        }
         return Array(bytes.prefix(count))
     }
 

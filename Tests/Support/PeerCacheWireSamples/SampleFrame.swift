@@ -10,18 +10,24 @@ package enum SampleFrame {
                 let start = frame.count
                 frame.append(contentsOf: repeatElement(0, count: count))
                 frame.withUnsafeMutableBytes { bytes in
-                    if let base = bytes.baseAddress { write(base + start) }
+                    if let base = bytes.baseAddress {
+                        write(base + start)
+                    }
                 }
             }
         }
         frame.withUnsafeMutableBytes { bytes in
-            if let base = bytes.baseAddress { WireEncoder.writeHeader(into: base, frameBytes: bytes.count, hlc: hlc) }
+            if let base = bytes.baseAddress {
+                WireEncoder.writeHeader(into: base, frameBytes: bytes.count, hlc: hlc)
+            }
         }
         return frame
     }
 
     /// Like ``bytes(of:hlc:)``, but without the length prefix.
-    package static func payload(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] { Array(bytes(of: messages, hlc: hlc)[4...]) }
+    package static func payload(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] {
+        Array(bytes(of: messages, hlc: hlc)[4...])
+    }
 
     /// Prepends the length prefix to a payload.
     package static func framed(_ payload: some Collection<UInt8>) -> [UInt8] {
@@ -36,7 +42,9 @@ package enum SampleFrame {
             do throws(WireError) {
                 try decoder.decode(bytes) { messages.append(OwnedMessage($0)) }
                 return .success(messages)
-            } catch { return .failure(error) }
+            } catch {
+                return .failure(error)
+            }
         }
     }
 }

@@ -8,14 +8,17 @@ struct CodecsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "codecs",
         abstract: "Measures the encoded size and the encoding and decoding time of each codec, compared with JSON.",
-        discussion: "user: seven fields. product: a page with twelve reviews. rows: a list of 100 records of five fields.")
+        discussion: "user: seven fields. product: a page with twelve reviews. rows: a list of 100 records of five fields."
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per codec. Results are medians.") var rounds = 5
     @Option(help: "Seconds per measurement in each round.") var seconds = 0.2
 
     func validate() throws {
-        guard rounds >= 1, seconds > 0 else { throw ValidationError("--rounds and --seconds must be positive") }
+        guard rounds >= 1, seconds > 0 else {
+            throw ValidationError("--rounds and --seconds must be positive")
+        }
     }
 
     func run() throws {
@@ -32,7 +35,8 @@ struct CodecsCommand: ParsableCommand {
     private func measure<Value: Codable & Sendable>(_ name: String, _ value: Value, into measurements: inout Measurements) throws {
         let codecs: [ValueCodec<Value>] = [.json, .messagePack, .json.compressed(), .messagePack.compressed()]
         for codec in codecs {
-            let bytes = try codec.encode(value), metric = "codecs.\(name).\(codec.name)"
+            let bytes = try codec.encode(value)
+            let metric = "codecs.\(name).\(codec.name)"
             measurements.add("\(metric).bytes", Double(bytes.readableBytes), "bytes")
             measurements.add("\(metric).encode", try microseconds { _ = try codec.encode(value) }, "µs")
             measurements.add("\(metric).decode", try microseconds { _ = try codec.decode(bytes) }, "µs")
@@ -40,10 +44,14 @@ struct CodecsCommand: ParsableCommand {
     }
 
     private func microseconds(_ body: () throws -> Void) rethrows -> Double {
-        let clock = ContinuousClock(), start = clock.now, end = start + .seconds(seconds)
+        let clock = ContinuousClock()
+        let start = clock.now
+        let end = start + .seconds(seconds)
         var count = 0
         repeat {
-            for _ in 0..<20 { try body() }
+            for _ in 0..<20 {
+                try body()
+            }
             count += 20
         } while clock.now < end
         return (clock.now - start) / .microseconds(count)
@@ -51,23 +59,49 @@ struct CodecsCommand: ParsableCommand {
 }
 
 private struct User: Codable, Sendable {
-    var id: Int, name: String, email: String, isAdmin: Bool, created: Date, visits: Int, score: Double?
+    var id: Int
+    var name: String
+    var email: String
+    var isAdmin: Bool
+    var created: Date
+    var visits: Int
+    var score: Double?
 
     static let sample = User(
-        id: 4711, name: "Ada Lovelace", email: "ada@example.org", isAdmin: false, created: Date(timeIntervalSinceReferenceDate: 7e8),
+        id: 4711,
+        name: "Ada Lovelace",
+        email: "ada@example.org",
+        isAdmin: false,
+        created: Date(timeIntervalSinceReferenceDate: 7e8),
         visits: 321,
-        score: 4.5)
+        score: 4.5
+    )
 }
 
 private struct Product: Codable, Sendable {
-    struct Review: Codable, Sendable { var author: String, stars: Int, text: String }
-    var id: Int, title: String, description: String, price: Double, stock: Int, tags: [String], attributes: [String: String],
-        reviews: [Review]
+    struct Review: Codable, Sendable {
+        var author: String
+        var stars: Int
+        var text: String
+    }
+
+    var id: Int
+    var title: String
+    var description: String
+    var price: Double
+    var stock: Int
+    var tags: [String]
+    var attributes: [String: String]
+    var reviews: [Review]
 
     static let sample = Product(
-        id: 4711, title: "Kettle",
+        id: 4711,
+        title: "Kettle",
         description: "A kettle of steel that boils a litre and a half in four minutes, and then switches itself off.",
-        price: 39.9, stock: 17, tags: ["kitchen", "steel"], attributes: ["colour": "silver", "litres": "1.7", "watts": "2200"],
+        price: 39.9,
+        stock: 17,
+        tags: ["kitchen", "steel"],
+        attributes: ["colour": "silver", "litres": "1.7", "watts": "2200"],
         reviews: [
             "Boils fast, and the lid stays shut.", "Louder than the old one, but it does what it should.",
             "The handle gets warm after a while.",
@@ -77,11 +111,16 @@ private struct Product: Codable, Sendable {
                 Review(author: "customer \(number)", stars: 5 - number % 3, text: text),
                 Review(author: "guest \(number)", stars: 4, text: text),
             ]
-        })
+        }
+    )
 }
 
 private struct Row: Codable, Sendable {
-    var id: Int, name: String, amount: Double, isActive: Bool, category: Int
+    var id: Int
+    var name: String
+    var amount: Double
+    var isActive: Bool
+    var category: Int
 
     static let samples = (0..<100).map {
         Row(id: $0 * 37, name: "customer number \($0)", amount: Double($0) * 12.25, isActive: $0 % 3 == 0, category: $0 % 9)

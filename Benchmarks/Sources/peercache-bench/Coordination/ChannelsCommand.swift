@@ -13,7 +13,8 @@ struct ChannelsCommand: AsyncParsableCommand {
             One process publishes a JSON message of about 100 bytes every 10 ms. All processes share this machine's cores and clock. \
             channels.all is the time from the call to publish until the last subscriber has the decoded message. channels.each covers \
             the deliveries individually.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of processes in the cluster, including the publisher.") var members = 10
@@ -28,12 +29,21 @@ struct ChannelsCommand: AsyncParsableCommand {
 
     func run() async throws {
         Machine.write(peers: [:], asJSON: json)
-        let secret = BenchPeer.randomSecret(), member = try await ChannelMember(seeds: [], secret: secret)
+        let secret = BenchPeer.randomSecret()
+        let member = try await ChannelMember(seeds: [], secret: secret)
         var children: [ChildProcess] = []
-        defer { for child in children { child.kill() } }
+        defer {
+            for child in children {
+                child.kill()
+            }
+        }
         let arguments = ["channel-member", "--seed", member.peer.address ?? "", "--messages", "\(messages)", "--rounds", "\(rounds)"]
-        for _ in 1..<members { children.append(try .spawnSelf(arguments, environment: [BenchPeer.secretVariable: secret])) }
-        for child in children { _ = try child.readLine() }
+        for _ in 1..<members {
+            children.append(try .spawnSelf(arguments, environment: [BenchPeer.secretVariable: secret]))
+        }
+        for child in children {
+            _ = try child.readLine()
+        }
         try await waitUntil("the processes become one cluster", seconds: 30) { member.peer.snapshot().memberCount == members }
         try await Task.sleep(for: .seconds(2))  // Allow time for the slots to move.
 
@@ -44,9 +54,14 @@ struct ChannelsCommand: AsyncParsableCommand {
                 try await Task.sleep(for: .milliseconds(10))
             }
             let delays = try children.map { try $0.readResponse([UInt64].self) }
-            var all = Latencies(), each = Latencies()
-            for message in 0..<messages { all.record(delays.map { $0[message] }.max() ?? 0) }
-            for delay in delays.joined() { each.record(delay) }
+            var all = Latencies()
+            var each = Latencies()
+            for message in 0..<messages {
+                all.record(delays.map { $0[message] }.max() ?? 0)
+            }
+            for delay in delays.joined() {
+                each.record(delay)
+            }
             for (name, result) in [("all", all.result(seconds: 1)), ("each", each.result(seconds: 1))] {
                 measurements.add("channels.\(name).p50", result.p50, "µs")
                 measurements.add("channels.\(name).p99", result.p99, "µs")
@@ -73,7 +88,8 @@ private struct ChannelMember {
     init(seeds: [String], secret: String?) async throws {
         let settings = BenchPeer.Settings(seeds: seeds, secret: secret, memoryMegabytes: 64)
         let peer = try BenchPeer(settings, on: MultiThreadedEventLoopGroup(numberOfThreads: 1)).peer
-        (self.peer, channel) = (peer, peer.channel("rooms", message: Line.self))
+        self.peer = peer
+        channel = peer.channel("rooms", message: Line.self)
         running = Task { try await peer.run() }
         try await waitUntil("the peer is ready", seconds: 30) { peer.readiness.isReady }
     }
@@ -94,13 +110,17 @@ struct ChannelMemberCommand: AsyncParsableCommand {
         try FileHandle.standardOutput.write(contentsOf: Data("ready\n".utf8))
         var delays: [UInt64] = []
         for await event in events.prefix(messages * rounds) {
-            guard case .message(let line) = event else { throw ValidationError("a message was lost; run the benchmark on an idle machine") }
+            guard case .message(let line) = event else {
+                throw ValidationError("a message was lost; run the benchmark on an idle machine")
+            }
             delays.append(Clock.nanoseconds - line.sentAt)
             guard delays.count == messages else { continue }
             try FileHandle.standardOutput.write(contentsOf: Data((Report.encoded(delays) + "\n").utf8))
             delays.removeAll()
         }
         // Keep running, because the other subscribers would report this process's exit as a possible loss.
-        while true { try await Task.sleep(for: .seconds(60)) }
+        while true {
+            try await Task.sleep(for: .seconds(60))
+        }
     }
 }

@@ -11,8 +11,11 @@ struct CopiesVariant {
 
     func cache(of peer: BenchPeer) -> Cache<String, ByteBuffer> {
         peer.peer.cache(
-            "copies-\(copies)-\(ackedBy)", key: String.self, value: ByteBuffer.self,
-            options: CacheOptions(copies: copies, ackedBy: ackedBy, nearFor: .zero))
+            "copies-\(copies)-\(ackedBy)",
+            key: String.self,
+            value: ByteBuffer.self,
+            options: CacheOptions(copies: copies, ackedBy: ackedBy, nearFor: .zero)
+        )
     }
 }
 
@@ -26,7 +29,8 @@ struct CopiesCommand: AsyncParsableCommand {
             2.2 is a strict cache, like any cache whose readFrom plus ackedBy exceeds its copies. The others are primary-backup caches. \
             The baseline is Redis SET without a replica. With two acknowledgements, SET followed by WAIT 1 with one replica is measured \
             too.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -63,8 +67,12 @@ struct CopiesCommand: AsyncParsableCommand {
                             baseline.append(BaselineResult(name: "redis SET and WAIT 1", load: waited))
                         }
                         let load = RpcLoad(
-                            cache: variant.cache(of: cluster.own), keys: cluster.keys, eventLoops: cluster.eventLoops, value: value,
-                            seconds: seconds)
+                            cache: variant.cache(of: cluster.own),
+                            keys: cluster.keys,
+                            eventLoops: cluster.eventLoops,
+                            value: value,
+                            seconds: seconds
+                        )
                         let own = try await load.run(.set, callers: callers, round: round)
                         measurements.add("copies.\(variant.copies).\(variant.ackedBy).set.\(callers)", own, against: baseline)
                     }

@@ -12,7 +12,8 @@ struct DependenciesCommand: AsyncParsableCommand {
             Runs the peers in this process, on loopback and with encryption. Each peer starts its share of the invalidations at a fixed \
             rate. cores is the CPU usage of the process divided by the number of peers, and includes the callers. Before each round, \
             every key gets a page that is built from five keys. The baseline is a cache without dependents.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of peers.") var peers = 5
@@ -34,7 +35,9 @@ struct DependenciesCommand: AsyncParsableCommand {
         Machine.write(peers: [:], asJSON: json)
         let cluster = try await LocalCluster(peers: peers, loops: peers, .init(secret: BenchPeer.randomSecret(), memoryMegabytes: 64))
         var measurements = Measurements()
-        do { try await measure(cluster.peers.map(\.peer), into: &measurements) } catch {
+        do {
+            try await measure(cluster.peers.map(\.peer), into: &measurements)
+        } catch {
             await cluster.stop()
             throw error
         }
@@ -53,8 +56,11 @@ struct DependenciesCommand: AsyncParsableCommand {
         try await waitUntil("the peers are ready") { peers.allSatisfy(\.readiness.isReady) }
         for round in 1...rounds {
             Report.progress("dependencies: round \(round) of \(rounds)")
-            for first in stride(from: 0, to: keys, by: 1_000) { _ = try await pages[0].getMany(first..<min(keys, first + 1_000)) }
-            let baseline = try await invalidate(plain), own = try await invalidate(products)
+            for first in stride(from: 0, to: keys, by: 1_000) {
+                _ = try await pages[0].getMany(first..<min(keys, first + 1_000))
+            }
+            let baseline = try await invalidate(plain)
+            let own = try await invalidate(products)
             guard try await pages[0].getIfPresent(0) == nil, peers.allSatisfy({ $0.snapshot().invalidationsWaiting == 0 }) else {
                 throw ValidationError("the invalidations have not removed the pages")
             }
@@ -66,8 +72,10 @@ struct DependenciesCommand: AsyncParsableCommand {
 
     /// Returns the cores per peer, the rate that was reached, and the mean latency.
     private func invalidate(_ caches: [Strings]) async throws -> (cores: Double, rate: Double, milliseconds: Double) {
-        let callers = caches.count * Self.callersPerPeer, count = rate * seconds
-        let start = ContinuousClock.now, processor = try Clock.processNanoseconds(of: [getpid()])
+        let callers = caches.count * Self.callersPerPeer
+        let count = rate * seconds
+        let start = ContinuousClock.now
+        let processor = try Clock.processNanoseconds(of: [getpid()])
         let waited = try await withThrowingTaskGroup(of: Duration.self) { [rate, keys] group in
             for caller in 0..<callers {
                 group.addTask {

@@ -5,11 +5,17 @@ import Synchronization
 final class LoadLog: Sendable {
     private let seconds = Mutex<[UInt64: Int]>([:])
 
-    func add(_ count: Int) { if count > 0 { seconds.withLock { $0[Clock.nanoseconds / 1_000_000_000, default: 0] += count } } }
+    func add(_ count: Int) {
+        if count > 0 {
+            seconds.withLock { $0[Clock.nanoseconds / 1_000_000_000, default: 0] += count }
+        }
+    }
 
     var total: Int { seconds.withLock { $0.values.reduce(0, +) } }
 
-    func count(_ second: UInt64) -> Int { seconds.withLock { $0[second] ?? 0 } }
+    func count(_ second: UInt64) -> Int {
+        seconds.withLock { $0[second] ?? 0 }
+    }
 }
 
 /// A child process of ``DeployCommand`` and the state that it last reported.
@@ -20,7 +26,10 @@ final class DeployChild {
         var members = 0
         var reasons = ""
     }
-    private final class Shared: Sendable { let state = Mutex(State()) }
+
+    private final class Shared: Sendable {
+        let state = Mutex(State())
+    }
 
     let address: String
     private let process: ChildProcess
@@ -29,7 +38,9 @@ final class DeployChild {
     init(seeds: [String], _ cluster: DeployCluster, _ log: LoadLog) throws {
         process = try ChildProcess.spawnSelf(["deploy-peer"] + cluster.arguments + seeds.flatMap { ["--seed", $0] })
         var line = ""
-        while !line.hasPrefix("listens ") { line = try process.readLine() }
+        while !line.hasPrefix("listens ") {
+            line = try process.readLine()
+        }
         address = String(line.dropFirst("listens ".count))
         process.forEachLine { [shared] line in
             let words = line.split(separator: " ", maxSplits: 4)
@@ -47,7 +58,9 @@ final class DeployChild {
         shared.state.withLock { "\($0.isReady ? "ready" : "not ready: \($0.reasons)") with \($0.members) members" }
     }
 
-    func isReady(members: Int) -> Bool { shared.state.withLock { $0.isReady && $0.members == members } }
+    func isReady(members: Int) -> Bool {
+        shared.state.withLock { $0.isReady && $0.members == members }
+    }
 
     /// Sends SIGTERM, as Kubernetes does, and waits for the process to exit.
     func terminate() {
@@ -55,5 +68,7 @@ final class DeployChild {
         process.waitForExit()
     }
 
-    func killAtOnce() { process.kill() }
+    func killAtOnce() {
+        process.kill()
+    }
 }

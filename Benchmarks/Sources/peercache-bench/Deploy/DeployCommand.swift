@@ -17,7 +17,8 @@ struct DeployCommand: AsyncParsableCommand {
 
             Loads are a percentage of the stored keys or, for `join` and `second`, of the keys that move. `drop` is how far the hit \
             ratio of the worst second falls below 100 %.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of rounds. Results are medians.") var rounds = 1
@@ -48,7 +49,11 @@ struct DeployCommand: AsyncParsableCommand {
     private func measure(_ part: String, _ measurements: inout Measurements) async throws {
         let log = LoadLog()
         var children: [DeployChild] = []
-        defer { for child in children { child.killAtOnce() } }
+        defer {
+            for child in children {
+                child.killAtOnce()
+            }
+        }
         let first = part == "second" ? 1 : part == "join" ? peers - 1 : peers
         for _ in 0..<first {
             children.append(try DeployChild(seeds: children.first.map { [$0.address] } ?? [], cluster, log))
@@ -69,13 +74,22 @@ struct DeployCommand: AsyncParsableCommand {
         case "rolling", "hasty":
             for _ in 0..<peers {
                 let old = children.removeFirst()
-                if part == "rolling" { old.terminate() } else { old.killAtOnce() }
+                if part == "rolling" {
+                    old.terminate()
+                } else {
+                    old.killAtOnce()
+                }
                 children.append(try DeployChild(seeds: children.map(\.address), cluster, log))
-                if part == "rolling" { try await ready(children) } else { try await Task.sleep(for: .seconds(2)) }
+                if part == "rolling" {
+                    try await ready(children)
+                } else {
+                    try await Task.sleep(for: .seconds(2))
+                }
             }
         case "kill":
             children.remove(at: peers / 2).killAtOnce()
-        default: children.append(try DeployChild(seeds: [children[0].address], cluster, log))
+        default:
+            children.append(try DeployChild(seeds: [children[0].address], cluster, log))
         }
         try await ready(children)
         try await Task.sleep(for: .seconds(3))
@@ -104,7 +118,9 @@ struct DeployCommand: AsyncParsableCommand {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for start in 0..<64 {
                 group.addTask { [keys, cluster] in
-                    for key in stride(from: start, to: keys, by: 64) { try await cache.set(key, cluster.value) }
+                    for key in stride(from: start, to: keys, by: 64) {
+                        try await cache.set(key, cluster.value)
+                    }
                 }
             }
             try await group.waitForAll()

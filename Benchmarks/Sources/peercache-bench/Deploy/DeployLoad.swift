@@ -12,6 +12,7 @@ final class DeployLoad: @unchecked Sendable {
         var markedAt: UInt64 = .max
         var reads: [UInt64: Int] = [:]  // The number of reads started in each second.
     }
+
     private let cache: Cache<Int, String>
     private let keys: Int
     private let rate: Int
@@ -21,12 +22,18 @@ final class DeployLoad: @unchecked Sendable {
     let firstSecond = LatencyRecorder()
 
     init(_ cache: Cache<Int, String>, keys: Int, rate: Int) {
-        (self.cache, self.keys, self.rate) = (cache, keys, rate)
+        self.cache = cache
+        self.keys = keys
+        self.rate = rate
     }
 
-    func mark() { state.withLock { $0.markedAt = Clock.nanoseconds } }
+    func mark() {
+        state.withLock { $0.markedAt = Clock.nanoseconds }
+    }
 
-    func stop() { state.withLock { $0.isOver = true } }
+    func stop() {
+        state.withLock { $0.isOver = true }
+    }
 
     var failures: Int { state.withLock { $0.failures } }
 
@@ -61,10 +68,14 @@ final class DeployLoad: @unchecked Sendable {
         let elapsed = Clock.nanoseconds - start
         state.withLock { state in
             state.reads[start / 1_000_000_000, default: 0] += 1
-            if !isAnswered { state.failures += 1 }
+            if !isAnswered {
+                state.failures += 1
+            }
             guard start >= state.markedAt else { return }
             recorder.record(elapsed)
-            if start - state.markedAt < 1_000_000_000 { firstSecond.record(elapsed) }
+            if start - state.markedAt < 1_000_000_000 {
+                firstSecond.record(elapsed)
+            }
         }
     }
 }

@@ -20,7 +20,8 @@ struct DeployPeerCommand: AsyncParsableCommand {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await services.run() }
             group.addTask {
-                var (isListening, last) = (false, "")
+                var isListening = false
+                var last = ""
                 while !Task.isCancelled {
                     if !isListening, let address = peer.address {
                         isListening = true
@@ -30,7 +31,9 @@ struct DeployPeerCommand: AsyncParsableCommand {
                     let readiness = peer.readiness
                     let reasons = readiness.reasons.joined(separator: ", ")
                     let line = "state \(readiness.isReady) \(loads) \(peer.snapshot().memberCount) \(reasons)"
-                    if line != last { printLine(line) }
+                    if line != last {
+                        printLine(line)
+                    }
                     last = line
                     try? await Task.sleep(for: .milliseconds(50))
                 }

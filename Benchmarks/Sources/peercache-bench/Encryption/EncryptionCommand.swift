@@ -9,7 +9,8 @@ struct EncryptionCommand: AsyncParsableCommand {
         discussion: """
             Alternates between two clusters on loopback, each made up of this process and one other. The cluster with a secret encrypts \
             every frame with AES-256-GCM. The other sends plaintext.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per cluster. Results are medians.") var rounds = 9
@@ -19,7 +20,9 @@ struct EncryptionCommand: AsyncParsableCommand {
     @Option(help: "Keys.") var keys = 10_000
 
     func validate() throws {
-        guard rounds >= 1, seconds > 0, keys >= 1 else { throw ValidationError("--rounds, --seconds and --keys must be positive") }
+        guard rounds >= 1, seconds > 0, keys >= 1 else {
+            throw ValidationError("--rounds, --seconds and --keys must be positive")
+        }
         _ = try (positiveNumbers(callers, "--callers"), positiveNumbers(valueBytes, "--value-bytes"))
     }
 
@@ -27,9 +30,14 @@ struct EncryptionCommand: AsyncParsableCommand {
         Machine.write(asJSON: json)
         var measurements = Measurements()
         for bytes in try positiveNumbers(valueBytes, "--value-bytes") {
-            let encrypted = try RpcCluster(loops: 1), plain = try RpcCluster(loops: 1, isSecured: false)
+            let encrypted = try RpcCluster(loops: 1)
+            let plain = try RpcCluster(loops: 1, isSecured: false)
             let outcome: Result<Void, any Error>
-            do { outcome = .success(try await compare(encrypted, plain, bytes, into: &measurements)) } catch { outcome = .failure(error) }
+            do {
+                outcome = .success(try await compare(encrypted, plain, bytes, into: &measurements))
+            } catch {
+                outcome = .failure(error)
+            }
             await encrypted.stop()
             await plain.stop()
             try outcome.get()
@@ -51,11 +59,15 @@ struct EncryptionCommand: AsyncParsableCommand {
                     // Alternate the order, because the second run benefits from warmer cores.
                     let order = round.isMultiple(of: 2) ? [0, 1] : [1, 0]
                     var results: [Int: LoadResult] = [:]
-                    for index in order { results[index] = try await loads[index].run(operation, callers: callers, round: round) }
+                    for index in order {
+                        results[index] = try await loads[index].run(operation, callers: callers, round: round)
+                    }
                     guard let own = results[0], let baseline = results[1] else { continue }
                     measurements.add(
-                        "encryption.\(operation).\(callers).\(bytes)", own,
-                        against: [BaselineResult(name: "without encryption", load: baseline)])
+                        "encryption.\(operation).\(callers).\(bytes)",
+                        own,
+                        against: [BaselineResult(name: "without encryption", load: baseline)]
+                    )
                 }
             }
         }

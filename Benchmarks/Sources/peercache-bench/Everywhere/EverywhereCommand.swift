@@ -14,7 +14,8 @@ struct EverywhereCommand: AsyncParsableCommand {
 
             reload: the time to reload a text or a list of records in a cluster whose processes share this machine's cores. encode and \
             decode are the codec's share of that time. The loading process encodes once, and every other process decodes once.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of processes in the cluster.") var members = 10
@@ -33,13 +34,25 @@ struct EverywhereCommand: AsyncParsableCommand {
         Machine.write(peers: [:], asJSON: json)
         var measurements = Measurements()
         let member = try await EverywhereMember(seed: nil)
-        for _ in 0..<rounds { readField(of: member, into: &measurements) }
+        for _ in 0..<rounds {
+            readField(of: member, into: &measurements)
+        }
 
         var children: [ChildProcess] = []
-        defer { for child in children { child.kill() } }
-        for _ in 1..<members { children.append(try .spawnSelf(["everywhere-member", "--seed", member.peer.address ?? ""])) }
-        for child in children { _ = try child.readLine() }
-        while member.peer.snapshot().memberCount < members { try await Task.sleep(for: .milliseconds(10)) }
+        defer {
+            for child in children {
+                child.kill()
+            }
+        }
+        for _ in 1..<members {
+            children.append(try .spawnSelf(["everywhere-member", "--seed", member.peer.address ?? ""]))
+        }
+        for child in children {
+            _ = try child.readLine()
+        }
+        while member.peer.snapshot().memberCount < members {
+            try await Task.sleep(for: .milliseconds(10))
+        }
         for size in chosenSizes {
             try await reload("text", member.text, Text(size), size, into: &measurements)
             try await reload("records", member.records, Records(size), size, into: &measurements)
@@ -48,9 +61,15 @@ struct EverywhereCommand: AsyncParsableCommand {
     }
 
     private func reload<Value: Codable & Sendable>(
-        _ name: String, _ source: EverywhereMember.Source<Value>, _ value: Value, _ size: Int, into measurements: inout Measurements
+        _ name: String,
+        _ source: EverywhereMember.Source<Value>,
+        _ value: Value,
+        _ size: Int,
+        into measurements: inout Measurements
     ) async throws {
-        let metric = "everywhere.\(name).\(size)", codec = ValueCodec<Value>.json, clock = ContinuousClock()
+        let metric = "everywhere.\(name).\(size)"
+        let codec = ValueCodec<Value>.json
+        let clock = ContinuousClock()
         source.next.value.withLock { $0 = value }
         for _ in 0..<rounds {
             measurements.add("\(metric).reload", try await clock.measure { try await source.value.reload() } / .milliseconds(1), "ms")
@@ -60,10 +79,13 @@ struct EverywhereCommand: AsyncParsableCommand {
         }
     }
 
-    private final class SettingsBox: Sendable { let value = Settings() }
+    private final class SettingsBox: Sendable {
+        let value = Settings()
+    }
 
     private func readField(of member: EverywhereMember, into measurements: inout Measurements) {
-        let settings = member.settings, mutex = Mutex(SettingsBox())
+        let settings = member.settings
+        let mutex = Mutex(SettingsBox())
         let pointer = Atomic(Unmanaged.passRetained(mutex.withLock { $0 }).toOpaque())
         let field = nanoseconds { settings.value.showsPrices }
         let locked = nanoseconds { mutex.withLock { $0.value.showsPrices } }
@@ -78,9 +100,12 @@ struct EverywhereCommand: AsyncParsableCommand {
 
     @inline(__always)
     private func nanoseconds(_ read: () -> Bool) -> Double {
-        let count = 1_000_000, begin = Clock.nanoseconds
+        let count = 1_000_000
+        let begin = Clock.nanoseconds
         var hits = 0
-        for _ in 0..<count where read() { hits += 1 }
+        for _ in 0..<count where read() {
+            hits += 1
+        }
         return Double(Clock.nanoseconds - begin) / Double(hits)
     }
 }

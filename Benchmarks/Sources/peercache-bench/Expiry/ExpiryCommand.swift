@@ -13,7 +13,8 @@ struct ExpiryCommand: AsyncParsableCommand {
             threads than cores. Like a running peer, it removes up to --drops-max entries ten times a second.
 
             memory: seconds from the last expiry until all entries are removed. 24 means that this never happened.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of rounds. Results are medians.") var rounds = 5
@@ -33,7 +34,8 @@ struct ExpiryCommand: AsyncParsableCommand {
 
     func run() async throws {
         Machine.write(asJSON: json)
-        var measurements = Measurements(), interference = InterferenceMonitor()
+        var measurements = Measurements()
+        var interference = InterferenceMonitor()
         let length = min(1 << 22, (entries * 4).nextPowerOfTwo)
         let workload = try Workload(keyCount: entries, threads: threads, skew: 0.99, length: max(length, 1 << 16), seed: 1)
         let keys = workload.threads.map { _ in KeyBytes(count: entries) }
@@ -45,7 +47,8 @@ struct ExpiryCommand: AsyncParsableCommand {
                 let result = try await interference.measure(attempts: 1) { try await self.round(policy, workload, keys) }
                 let name = "expiry.\(policy.rawValue)"
                 for (percentile, label) in [(50.0, "p50"), (99.0, "p99"), (99.9, "p99.9"), (99.99, "p99.99"), (100.0, "max")] {
-                    let before = result.before.microseconds(percentile), due = result.due.microseconds(percentile)
+                    let before = result.before.microseconds(percentile)
+                    let due = result.due.microseconds(percentile)
                     measurements.add("\(name).copy.\(label)", due, "µs", peer: ("before", before))
                 }
                 measurements.add("\(name).memory", result.seconds, "s")
@@ -67,22 +70,30 @@ struct ExpiryCommand: AsyncParsableCommand {
         let firstDue = Clock.milliseconds + UInt64(fillSeconds + 3) * 1000
         let value = Workload.value(bytes: valueBytes)
         for (number, key) in keys[0].all.enumerated() {
-            let now = Clock.milliseconds, due = firstDue + UInt64(number % 1000)
-            guard due > now else { throw ValidationError("filling took too long; increase --fill-seconds") }
+            let now = Clock.milliseconds
+            let due = firstDue + UInt64(number % 1000)
+            guard due > now else {
+                throw ValidationError("filling took too long; increase --fill-seconds")
+            }
             _ = value.withUnsafeBytes { store.set(key, $0, ttl: .milliseconds(due - now), milliseconds: now) }
         }
         guard store.usage.entries == entries, Clock.milliseconds + 2500 < firstDue else {
             throw ValidationError("filling took too long; increase --fill-seconds")
         }
 
-        let isOver = StopFlag(), maintenance = MaintenanceThread(store, dropsMax: dropsMax, isOver: isOver)
+        let isOver = StopFlag()
+        let maintenance = MaintenanceThread(store, dropsMax: dropsMax, isOver: isOver)
         defer { isOver.set() }
         try await Task.sleep(for: .milliseconds(firstDue - Clock.milliseconds - 2000))
         let before = await read(store, workload, keys, seconds: 1.8)
         let now = Clock.milliseconds
-        if now < firstDue { try await Task.sleep(for: .milliseconds(firstDue - now)) }
+        if now < firstDue {
+            try await Task.sleep(for: .milliseconds(firstDue - now))
+        }
         let due = await read(store, workload, keys, seconds: 4)
-        for _ in 0..<2000 where maintenance.emptyAt == nil { try await Task.sleep(for: .milliseconds(10)) }
+        for _ in 0..<2000 where maintenance.emptyAt == nil {
+            try await Task.sleep(for: .milliseconds(10))
+        }
         let seconds = maintenance.emptyAt.map { (Double($0) - Double(firstDue + 1000)) / 1000 }
         return RoundResult(before: before, due: due, seconds: seconds ?? 24)
     }
@@ -103,7 +114,9 @@ struct ExpiryCommand: AsyncParsableCommand {
                 return (numbers.count, 0)
             }
         }
-        for recorder in recorders.dropFirst() { recorders[0].add(recorder) }
+        for recorder in recorders.dropFirst() {
+            recorders[0].add(recorder)
+        }
         return recorders[0]
     }
 }

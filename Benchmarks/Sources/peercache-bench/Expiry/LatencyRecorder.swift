@@ -10,9 +10,17 @@ final class LatencyRecorder: @unchecked Sendable {
     /// The latencies in nanoseconds, up to one minute, with a precision of 1 %.
     private var histogram = Histogram<UInt64>(highestTrackableValue: 60_000_000_000, numberOfSignificantValueDigits: .two)
 
-    func record(_ nanoseconds: UInt64) { histogram.record(nanoseconds) }
-    func add(_ other: LatencyRecorder) { histogram.add(other.histogram) }
-    func microseconds(_ percentile: Double) -> Double { Double(histogram.valueAtPercentile(percentile)) / 1000 }
+    func record(_ nanoseconds: UInt64) {
+        histogram.record(nanoseconds)
+    }
+
+    func add(_ other: LatencyRecorder) {
+        histogram.add(other.histogram)
+    }
+
+    func microseconds(_ percentile: Double) -> Double {
+        Double(histogram.valueAtPercentile(percentile)) / 1000
+    }
 }
 
 /// A background thread that removes expired entries ten times per second and records when the store becomes empty.
@@ -27,7 +35,13 @@ final class MaintenanceThread: Sendable {
             while !isOver.isSet {
                 _ = store.expire(entriesMax: dropsMax, milliseconds: Clock.milliseconds)
                 _ = store.sweep(bytesMax: 4 << 20, milliseconds: Clock.milliseconds)
-                if store.usage.entries == 0 { empty.withLock { if $0 == nil { $0 = Clock.milliseconds } } }
+                if store.usage.entries == 0 {
+                    empty.withLock {
+                        if $0 == nil {
+                            $0 = Clock.milliseconds
+                        }
+                    }
+                }
                 usleep(100_000)
             }
         }
@@ -40,5 +54,7 @@ extension Clock {
     private static let origin = milliseconds - nanoseconds / 1_000_000
 
     /// Converts a reading of ``nanoseconds`` to milliseconds since 1970.
-    static func cachedMilliseconds(_ nanoseconds: UInt64) -> UInt64 { origin + nanoseconds / 1_000_000 }
+    static func cachedMilliseconds(_ nanoseconds: UInt64) -> UInt64 {
+        origin + nanoseconds / 1_000_000
+    }
 }

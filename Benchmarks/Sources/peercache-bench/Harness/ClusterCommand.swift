@@ -11,7 +11,8 @@ struct ClusterCommand: AsyncParsableCommand {
             Callers are spread across the peers, so most gets go to another peer. The owner loads a missing key at no cost. The near \
             cache is off unless you pass --near. reads.* is the percentage of gets by source, where loader means gets that waited for \
             the loader. Progress is written to standard error once per second.
-            """)
+            """
+    )
 
     @Option(help: "Peers.") var peers = 3
     @Option(help: "Copies of each entry.") var copies = 1
@@ -33,8 +34,11 @@ struct ClusterCommand: AsyncParsableCommand {
         let cluster = try await LocalCluster(peers: peers, loops: options.loops, settings) { _ in value }
         let load = try options.load(cluster.peers.map(\.cache))
         Report.progress("\(peers) peers running; \(options.callers) callers")
-        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
-        let before = ReadSources(cluster.peers), loadsBefore = cluster.loaderCalls.total
+        if options.warmup > 0 {
+            _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false)
+        }
+        let before = ReadSources(cluster.peers)
+        let loadsBefore = cluster.loaderCalls.total
         let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         let loads = cluster.loaderCalls.total - loadsBefore
         var measurements = Measurements()
@@ -43,6 +47,8 @@ struct ClusterCommand: AsyncParsableCommand {
         measurements.add("cluster.loads", Double(loads), "calls")
         await cluster.stop()
         Report.write(measurements, asJSON: options.json)
-        if let failure = result.failure { Report.progress("\(result.failed) operations failed, for example: \(failure)") }
+        if let failure = result.failure {
+            Report.progress("\(result.failed) operations failed, for example: \(failure)")
+        }
     }
 }

@@ -29,7 +29,9 @@ struct HarnessOptions: ParsableArguments {
     }
 
     func check(_ isValid: Bool, _ option: String, _ value: String, _ allowed: String) throws {
-        if !isValid { throw ValidationError("\(option) \(value) is out of range; use \(allowed)") }
+        if !isValid {
+            throw ValidationError("\(option) \(value) is out of range; use \(allowed)")
+        }
     }
 
     var value: ByteBuffer { ByteBuffer(bytes: Workload.value(bytes: valueSize)) }
@@ -37,7 +39,8 @@ struct HarnessOptions: ParsableArguments {
     /// Returns the megabytes that each peer needs to store its share of the keys without evictions. The result includes headroom, because
     /// the shares are uneven. It is capped so that the peers together use at most half of the machine's memory.
     func memoryMegabytes(peers: Int, copies: Int) -> Int {
-        let share = min(copies, peers) * keys / peers * 2, half = Int(ProcessInfo.processInfo.physicalMemory) >> 21
+        let share = min(copies, peers) * keys / peers * 2
+        let half = Int(ProcessInfo.processInfo.physicalMemory) >> 21
         return min(max(buffersMegabytes, (share * (valueSize + 200)) >> 20), max(64, half / peers))
     }
 
@@ -49,7 +52,12 @@ struct HarnessOptions: ParsableArguments {
         let length = max(1 << 16, min(1 << 22, (keys * 4).nextPowerOfTwo))
         let workload = try Workload(keyCount: keys, threads: 1, skew: zipf, length: length, seed: seed)
         return MixedLoad(
-            caches: caches, keys: (0..<keys).map(Workload.key), sequence: workload.threads[0].sequence, readRatio: readRatio, value: value,
-            seed: seed)
+            caches: caches,
+            keys: (0..<keys).map(Workload.key),
+            sequence: workload.threads[0].sequence,
+            readRatio: readRatio,
+            value: value,
+            seed: seed
+        )
     }
 }

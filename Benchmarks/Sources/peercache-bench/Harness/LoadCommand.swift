@@ -13,7 +13,8 @@ struct LoadCommand: AsyncParsableCommand {
             String.self, value: ByteBuffer.self). The benchmark overwrites the keys key:0000000000000 and so on. It sets all keys first \
             unless you pass --no-fill. This process has no loader, so a key that the cluster neither stores nor can load counts as \
             absent.
-            """)
+            """
+    )
 
     @Option(help: "A seed peer's address as host:port. Can be repeated. The other peers are discovered.") var target: [String] = []
     @Option(help: "The cluster's name.") var cluster: String
@@ -27,7 +28,9 @@ struct LoadCommand: AsyncParsableCommand {
     private static let connectTimeoutSeconds = 10
 
     func validate() throws {
-        guard !target.isEmpty else { throw ValidationError("--target is missing: give the address of a peer as host:port") }
+        guard !target.isEmpty else {
+            throw ValidationError("--target is missing: give the address of a peer as host:port")
+        }
         for address in target {
             let port = address.split(separator: ":").last.flatMap { UInt16($0) }
             guard address.contains(":"), let port, port > 0 else {
@@ -39,7 +42,10 @@ struct LoadCommand: AsyncParsableCommand {
     func run() async throws {
         Machine.write(asJSON: options.json)
         var settings = BenchPeer.Settings()
-        (settings.cluster, settings.cache, settings.role, settings.seeds) = (cluster, cache, .observer, target)
+        settings.cluster = cluster
+        settings.cache = cache
+        settings.role = .observer
+        settings.seeds = target
         settings.secret = secret ?? ProcessInfo.processInfo.environment[BenchPeer.secretVariable]
         settings.memoryMegabytes = options.buffersMegabytes
         settings.options = CacheOptions(nearFor: options.near ? nil : .zero)
@@ -49,7 +55,9 @@ struct LoadCommand: AsyncParsableCommand {
         do {
             try await waitForCluster(observer)
             outcome = .success(try await measure(observer))
-        } catch { outcome = .failure(error) }
+        } catch {
+            outcome = .failure(error)
+        }
         running.cancel()
         _ = try? await running.value
         try outcome.get()
@@ -63,28 +71,39 @@ struct LoadCommand: AsyncParsableCommand {
         } catch is ValidationError {
             throw ValidationError(
                 "no peer of cluster \"\(cluster)\" responded at \(target.joined(separator: ", ")) within \(Self.connectTimeoutSeconds) s: "
-                    + "check the address, --cluster and the secret")
+                    + "check the address, --cluster and the secret"
+            )
         }
         try await Task.sleep(for: .seconds(1))  // Allow time to discover all peers.
         // Call `set` to check that the peers have registered the cache. If they have not, `set` throws, whereas `get` would just miss.
         if options.readRatio < 1 || !noFill {
-            do { try await observer.cache.set(Workload.key(0), options.value) } catch let error as PeerCacheError
+            do {
+                try await observer.cache.set(Workload.key(0), options.value)
+            } catch let error as PeerCacheError
                 where error.code == .incompatibleCache
-            { throw ValidationError("cache \"\(cache)\" cannot be used: \(error.message)") }
+            {
+                throw ValidationError("cache \"\(cache)\" cannot be used: \(error.message)")
+            }
         }
         Report.progress("\(observer.peer.snapshot().memberCount) peers store the keys; \(options.callers) callers")
     }
 
     private func measure(_ observer: BenchPeer) async throws {
         let load = try options.load([observer.cache])
-        if !noFill { try await observer.cache.fill(load.keys, load.value) }
-        if options.warmup > 0 { _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false) }
+        if !noFill {
+            try await observer.cache.fill(load.keys, load.value)
+        }
+        if options.warmup > 0 {
+            _ = await load.run(callers: options.callers, seconds: options.warmup, printsProgress: false)
+        }
         let before = ReadSources([observer])
         let result = await load.run(callers: options.callers, seconds: options.seconds, printsProgress: true)
         var measurements = Measurements()
         measurements.add("load", result)
         ReadSources([observer]).add(since: before, "load", into: &measurements)
         Report.write(measurements, asJSON: options.json)
-        if let failure = result.failure { Report.progress("\(result.failed) operations failed, for example: \(failure)") }
+        if let failure = result.failure {
+            Report.progress("\(result.failed) operations failed, for example: \(failure)")
+        }
     }
 }

@@ -15,28 +15,39 @@ final class LocalCluster {
     final class LoaderCalls: Sendable {
         private let count = Atomic<Int>(0)
 
-        func add() { count.add(1, ordering: .relaxed) }
+        func add() {
+            count.add(1, ordering: .relaxed)
+        }
+
         var total: Int { count.load(ordering: .relaxed) }
     }
 
     /// Starts the peers and waits until they have formed one cluster and are all ready.
     init(peers count: Int, loops: Int, _ settings: BenchPeer.Settings, loader: BenchPeer.Loader? = nil) async throws {
-        let calls = LoaderCalls(), group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
+        let calls = LoaderCalls()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let counted: BenchPeer.Loader? = loader.map { loader in
             { @Sendable key in
                 calls.add()
                 return try await loader(key)
             }
         }
-        var peers: [BenchPeer] = [], running: [Task<Void, any Error>] = [], settings = settings
+        var peers: [BenchPeer] = []
+        var running: [Task<Void, any Error>] = []
+        var settings = settings
         for _ in 0..<count {
             let member = try BenchPeer(settings, on: group, loader: counted)
             peers.append(member)
             running.append(Task { [peer = member.peer] in try await peer.run() })
             try await waitUntil("a peer listens") { member.peer.address != nil }
-            if settings.seeds.isEmpty { settings.seeds = member.peer.address.map { [$0] } ?? [] }
+            if settings.seeds.isEmpty {
+                settings.seeds = member.peer.address.map { [$0] } ?? []
+            }
         }
-        (self.peers, self.running, self.group, loaderCalls) = (peers, running, group, calls)
+        self.peers = peers
+        self.running = running
+        self.group = group
+        loaderCalls = calls
         do {
             try await waitUntil("\(count) peers become one cluster") {
                 peers.allSatisfy { $0.peer.snapshot().memberCount == count && $0.peer.readiness.isReady }
@@ -49,8 +60,12 @@ final class LocalCluster {
     }
 
     func stop() async {
-        for task in running { task.cancel() }
-        for task in running { _ = try? await task.value }
+        for task in running {
+            task.cancel()
+        }
+        for task in running {
+            _ = try? await task.value
+        }
         try? await group.shutdownGracefully()
     }
 }
@@ -59,7 +74,9 @@ final class LocalCluster {
 func waitUntil(_ what: String, seconds: Int = 60, _ condition: () async throws -> Bool) async throws {
     let end = Clock.nanoseconds + UInt64(seconds) * 1_000_000_000
     while try await !condition() {
-        guard Clock.nanoseconds < end else { throw ValidationError("timed out after \(seconds) s waiting until \(what)") }
+        guard Clock.nanoseconds < end else {
+            throw ValidationError("timed out after \(seconds) s waiting until \(what)")
+        }
         try await Task.sleep(for: .milliseconds(10))
     }
 }

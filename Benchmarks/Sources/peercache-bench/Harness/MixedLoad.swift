@@ -11,7 +11,8 @@ struct MixedLoad: Sendable {
         var gets: LoadResult?
         var sets: LoadResult?
         /// The number of gets that missed, and the number of operations that threw an error.
-        var absent = 0, failed = 0
+        var absent = 0
+        var failed = 0
         /// The description of the first error.
         var failure: String?
     }
@@ -27,21 +28,30 @@ struct MixedLoad: Sendable {
 
     /// - Parameter printsProgress: Whether to print a progress line every second.
     func run(callers: Int, seconds: Double, printsProgress: Bool) async -> Result {
-        let begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
+        let begin = Clock.nanoseconds
+        let end = begin + UInt64(seconds * 1e9)
         let tallies = (0..<callers).map { _ in Tally() }
         let progress = printsProgress ? Task { await Self.printProgress(tallies) } : nil
         defer { progress?.cancel() }
-        var gets = Latencies(), sets = Latencies(), result = Result()
+        var gets = Latencies()
+        var sets = Latencies()
+        var result = Result()
         await withTaskGroup(of: (gets: Latencies, sets: Latencies).self) { group in
-            for (caller, tally) in tallies.enumerated() { group.addTask { await call(caller, tally, until: end) } }
+            for (caller, tally) in tallies.enumerated() {
+                group.addTask { await call(caller, tally, until: end) }
+            }
             for await (theirGets, theirSets) in group {
                 gets.add(theirGets)
                 sets.add(theirSets)
             }
         }
         let elapsed = Double(Clock.nanoseconds - begin) / 1e9
-        if gets.count > 0 { result.gets = gets.result(seconds: elapsed) }
-        if sets.count > 0 { result.sets = sets.result(seconds: elapsed) }
+        if gets.count > 0 {
+            result.gets = gets.result(seconds: elapsed)
+        }
+        if sets.count > 0 {
+            result.sets = sets.result(seconds: elapsed)
+        }
         for tally in tallies {
             result.absent += tally.absent.load(ordering: .relaxed)
             result.failed += tally.failed.load(ordering: .relaxed)
@@ -52,7 +62,10 @@ struct MixedLoad: Sendable {
 
     /// The counters of one caller. The progress task reads them while the caller is running.
     private final class Tally: Sendable {
-        let gets = Atomic<Int>(0), sets = Atomic<Int>(0), absent = Atomic<Int>(0), failed = Atomic<Int>(0)
+        let gets = Atomic<Int>(0)
+        let sets = Atomic<Int>(0)
+        let absent = Atomic<Int>(0)
+        let failed = Atomic<Int>(0)
         let failure = Mutex<String?>(nil)
     }
 
@@ -61,21 +74,29 @@ struct MixedLoad: Sendable {
         let cache = caches[caller % caches.count]
         var random = SplitMix(state: seed &+ UInt64(caller) &* 0x9E37_79B9)
         var position = Int(random.next() % UInt64(sequence.count))
-        var gets = Latencies(), sets = Latencies(), before = Clock.nanoseconds
+        var gets = Latencies()
+        var sets = Latencies()
+        var before = Clock.nanoseconds
         while before < end {
             let key = keys[Int(sequence[position])]
             position = position + 1 == sequence.count ? 0 : position + 1
             let isGet = Double(random.next() >> 11) / Double(1 << 53) < readRatio
             do {
                 if isGet {
-                    if try await cache.get(key) == nil { tally.absent.add(1, ordering: .relaxed) }
+                    if try await cache.get(key) == nil {
+                        tally.absent.add(1, ordering: .relaxed)
+                    }
                     tally.gets.add(1, ordering: .relaxed)
                 } else {
                     try await cache.set(key, value)
                     tally.sets.add(1, ordering: .relaxed)
                 }
                 let now = Clock.nanoseconds
-                if isGet { gets.record(now - before) } else { sets.record(now - before) }
+                if isGet {
+                    gets.record(now - before)
+                } else {
+                    sets.record(now - before)
+                }
                 before = now
             } catch {
                 tally.failed.add(1, ordering: .relaxed)
@@ -88,15 +109,20 @@ struct MixedLoad: Sendable {
     }
 
     private static func printProgress(_ tallies: [Tally]) async {
-        func sum(_ count: (Tally) -> Int) -> Int { tallies.reduce(0) { $0 + count($1) } }
-        var last = (gets: 0, sets: 0), second = 0
+        func sum(_ count: (Tally) -> Int) -> Int {
+            tallies.reduce(0) { $0 + count($1) }
+        }
+        var last = (gets: 0, sets: 0)
+        var second = 0
         while true {
             guard (try? await Task.sleep(for: .seconds(1))) != nil else { return }
             second += 1
-            let gets = sum { $0.gets.load(ordering: .relaxed) }, sets = sum { $0.sets.load(ordering: .relaxed) }
+            let gets = sum { $0.gets.load(ordering: .relaxed) }
+            let sets = sum { $0.sets.load(ordering: .relaxed) }
             let failed = sum { $0.failed.load(ordering: .relaxed) }
             Report.progress(
-                "\(second) s: \(gets - last.gets) gets/s, \(sets - last.sets) sets/s" + (failed > 0 ? ", \(failed) failed so far" : ""))
+                "\(second) s: \(gets - last.gets) gets/s, \(sets - last.sets) sets/s" + (failed > 0 ? ", \(failed) failed so far" : "")
+            )
             last = (gets, sets)
         }
     }

@@ -2,7 +2,10 @@ import PeerCache
 
 /// A snapshot of the read counts of the calling peers, broken down by where each read was served.
 struct ReadSources {
-    private var near: UInt64 = 0, own: UInt64 = 0, peer: UInt64 = 0, absent: UInt64 = 0
+    private var near: UInt64 = 0
+    private var own: UInt64 = 0
+    private var peer: UInt64 = 0
+    private var absent: UInt64 = 0
 
     init(_ peers: [BenchPeer]) {
         for one in peers {
@@ -22,7 +25,9 @@ struct ReadSources {
         ]
         let all = parts.reduce(0) { $0 + $1.1 }
         guard all > 0 else { return }
-        for (part, count) in parts { measurements.add("\(name).reads.\(part)", 100 * Double(count) / Double(all), "%") }
+        for (part, count) in parts {
+            measurements.add("\(name).reads.\(part)", 100 * Double(count) / Double(all), "%")
+        }
     }
 }
 
@@ -36,7 +41,9 @@ extension Measurements {
                 ("p50", latencies.p50), ("p90", latencies.p90), ("p99", latencies.p99), ("p99.9", latencies.p999), ("max", latencies.max),
             ]
             for (percentile, microseconds) in percentiles {
-                if let microseconds { add("\(name).\(operation).\(percentile)", microseconds, "µs") }
+                if let microseconds {
+                    add("\(name).\(operation).\(percentile)", microseconds, "µs")
+                }
             }
         }
         add("\(name).absent", Double(result.absent), "gets")

@@ -16,7 +16,8 @@ struct HitRatioCommand: ParsableCommand {
             of CPU time per request.
 
             Requires the zstd command. W-TinyLFU depends on the hash seed, so use several seeds and compare the medians.
-            """)
+            """
+    )
 
     @Option(help: "Directory of NAME.bin.zst files.") var traces: String
     @Flag(help: "Print each result as one line of JSON.") var json = false
@@ -24,18 +25,23 @@ struct HitRatioCommand: ParsableCommand {
     @Option(help: "Run only the traces whose names have this prefix.") var only = ""
 
     func validate() throws {
-        guard seeds >= 1 else { throw ValidationError("--seeds must be positive") }
+        guard seeds >= 1 else {
+            throw ValidationError("--seeds must be positive")
+        }
     }
 
     func run() throws {
         Machine.write(asJSON: json)
         var measurements = Measurements()
-        var sums = [String: [Double]](), best = 0.0, cells = 0.0
+        var sums = [String: [Double]]()
+        var best = 0.0
+        var cells = 0.0
         for (name, row) in HitRatioReference.rows where name.hasPrefix(only) {
             let trace = try Trace(URL(fileURLWithPath: traces).appendingPathComponent("\(name).bin.zst"))
             Report.progress("\(name): \(trace.requests.count) requests")
             for cell in row {
-                (best, cells) = (best + cell.best, cells + 1)
+                best = best + cell.best
+                cells = cells + 1
                 for policy in PolicySimulation.Policy.allCases {
                     for seed in 0..<seeds {
                         let percent = hits(policy, trace, cell.capacity, isInBytes: name.hasSuffix("-sizes"), seed: UInt64(seed + 1))
@@ -44,7 +50,9 @@ struct HitRatioCommand: ParsableCommand {
                     }
                 }
             }
-            if !name.hasSuffix("-sizes") { try addCosts(name, trace, &measurements) }
+            if !name.hasSuffix("-sizes") {
+                try addCosts(name, trace, &measurements)
+            }
         }
         for policy in PolicySimulation.Policy.allCases where only.isEmpty {
             for sum in sums["\(policy)"] ?? [] {
@@ -65,7 +73,8 @@ struct HitRatioCommand: ParsableCommand {
         let ids = trace.requests.prefix(1_000_000).map { UInt64($0.id) }
         let limit = max(2 << 20, (ids.max() ?? 0) * 1100 / 8)
         func nanoseconds(_ policy: StoreSubject.Policy) throws -> Double {
-            let store = try StoreSubject(limit: Int(limit), policy: policy), start = clock()
+            let store = try StoreSubject(limit: Int(limit), policy: policy)
+            let start = clock()
             _ = store.replay(ids, valueBytes: 1000, milliseconds: 1_700_000_000_000)
             return Double(clock() - start) * 1e9 / Double(CLOCKS_PER_SEC) / Double(max(1, ids.count))
         }

@@ -11,7 +11,8 @@ struct ManyCommand: AsyncParsableCommand {
             keys: keys per second across all callers. Each caller has one call in flight. PeerCache's callers share one connection, \
             while redis-benchmark opens one per caller. PeerCache reads consecutive keys from a random offset, while redis-benchmark \
             reads random keys.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -25,7 +26,8 @@ struct ManyCommand: AsyncParsableCommand {
     func validate() throws {
         guard rounds >= 1, seconds > 0, valueBytes >= 0, keys >= 1, try positiveNumbers(sizes, "--sizes").max() ?? 0 <= keys else {
             throw ValidationError(
-                "--rounds and --seconds must be positive, --value-bytes must not be negative, and no size may exceed --keys")
+                "--rounds and --seconds must be positive, --value-bytes must not be negative, and no size may exceed --keys"
+            )
         }
         _ = try positiveNumbers(callers, "--callers")
     }
@@ -57,15 +59,23 @@ struct ManyCommand: AsyncParsableCommand {
     }
 
     private func measure(
-        _ size: Int, _ callers: Int, _ round: Int, _ load: RpcLoad, _ redis: RedisRun?, into measurements: inout Measurements
+        _ size: Int,
+        _ callers: Int,
+        _ round: Int,
+        _ load: RpcLoad,
+        _ redis: RedisRun?,
+        into measurements: inout Measurements
     ) async throws {
         let command = ["MGET"] + Array(repeating: RedisRun.randomKey, count: size)
         let baseline = try redis.map { BaselineResult(name: "redis MGET", load: try $0.run(command, clients: callers, seconds: seconds)) }
         let cache = load.cache
         let own = try await load.repeated(callers: callers, round: round) { keys in
-            guard try await cache.getMany(keys.next(size)).count == size else { throw ValidationError("preloaded keys were not found") }
+            guard try await cache.getMany(keys.next(size)).count == size else {
+                throw ValidationError("preloaded keys were not found")
+            }
         }.result
-        let name = "many.\(size).\(callers)", baselines = baseline.map { [$0] } ?? []
+        let name = "many.\(size).\(callers)"
+        let baselines = baseline.map { [$0] } ?? []
         measurements.add("\(name).keys", own.throughput * Double(size), "1/s", against: baselines) { $0.throughput * Double(size) }
         measurements.add("\(name).p50", own.p50, "µs", against: baselines, \.p50)
         measurements.add("\(name).p99", own.p99, "µs", against: baselines, \.p99)

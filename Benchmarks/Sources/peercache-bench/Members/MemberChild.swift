@@ -9,6 +9,7 @@ final class MemberChild {
         var peer: String
         var detail: String
     }
+
     private final class Lines: Sendable {
         let all = Mutex<[Line]>([])
     }
@@ -25,7 +26,9 @@ final class MemberChild {
         var listens: Line?
         while listens == nil {
             let line = try JSONDecoder().decode(Line.self, from: Data(process.readLine().utf8))
-            if line.kind == "listens" { listens = line }
+            if line.kind == "listens" {
+                listens = line
+            }
         }
         name = listens?.peer ?? ""
         address = listens?.detail ?? ""
@@ -50,5 +53,7 @@ final class MemberChild {
         lines.all.withLock { lines in lines.first { $0.kind == "dead" && $0.peer == peer }?.time }
     }
 
-    func kill() { process.kill() }
+    func kill() {
+        process.kill()
+    }
 }

@@ -21,13 +21,18 @@ struct MemberCommand: AsyncParsableCommand {
         let events = peer.events
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await peer.run() }
-            while peer.address == nil { try await Task.sleep(for: .milliseconds(2)) }
+            while peer.address == nil {
+                try await Task.sleep(for: .milliseconds(2))
+            }
             try printEvent("listens", peer.id, peer.address ?? "")
             for await event in events {
                 switch event {
-                case .joined(let member): try printEvent("joined", member.id, member.address)
-                case .dead(let id, let cause): try printEvent("dead", id, cause.rawValue)
-                default: break
+                case .joined(let member):
+                    try printEvent("joined", member.id, member.address)
+                case .dead(let id, let cause):
+                    try printEvent("dead", id, cause.rawValue)
+                default:
+                    break
                 }
             }
             try await group.waitForAll()

@@ -10,7 +10,8 @@ struct MembersCommand: AsyncParsableCommand {
         discussion: """
             Reports the seconds from SIGKILL until the median survivor and the last survivor declare the process dead. The processes run \
             on loopback, and memberlist uses its LAN defaults. Each round starts and stops one cluster of each kind.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -28,7 +29,9 @@ struct MembersCommand: AsyncParsableCommand {
         Machine.write(peers: noPeers ? [:] : BaselineProgram.versions, asJSON: json)
         let other = BaselineProgram.folder + "/memberlist-peer"
         let hasOther = !noPeers && FileManager.default.fileExists(atPath: other)
-        if !noPeers, !hasOther { Report.progress("memberlist is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
+        if !noPeers, !hasOther {
+            Report.progress("memberlist is not built; skipping the comparison. Run Benchmarks/Peers/build.")
+        }
         var measurements = Measurements()
         for round in 1...rounds {
             Report.progress("round \(round) of \(rounds)")
@@ -38,8 +41,11 @@ struct MembersCommand: AsyncParsableCommand {
                 for (name, choose) in [("median", { $0[$0.count / 2] }), ("last", { $0[$0.count - 1] })] as [(String, ([Double]) -> Double)]
                 {
                     measurements.add(
-                        "members.kill.\(members).\(name)", choose(ownResult[kill]), "s",
-                        peer: baseline.map { ("memberlist", choose($0[kill])) })
+                        "members.kill.\(members).\(name)",
+                        choose(ownResult[kill]),
+                        "s",
+                        peer: baseline.map { ("memberlist", choose($0[kill])) }
+                    )
                 }
             }
         }
@@ -50,7 +56,11 @@ struct MembersCommand: AsyncParsableCommand {
     /// - Returns: For each killed member, the survivors' detection times in ascending order.
     private func cluster(_ start: (String, [String]) throws -> MemberChild) throws -> [[Double]] {
         var children: [MemberChild] = []
-        defer { for child in children { child.kill() } }
+        defer {
+            for child in children {
+                child.kill()
+            }
+        }
         for number in 0..<members {
             children.append(try start("m\(number)", children.first.map { [$0.address] } ?? []))
         }
@@ -68,7 +78,9 @@ struct MembersCommand: AsyncParsableCommand {
     private func wait(_ what: String, _ condition: () -> Bool) throws {
         let end = Clock.nanoseconds + 60_000_000_000
         while !condition() {
-            guard Clock.nanoseconds < end else { throw ValidationError("timed out after 60 s waiting until \(what)") }
+            guard Clock.nanoseconds < end else {
+                throw ValidationError("timed out after 60 s waiting until \(what)")
+            }
             usleep(5000)
         }
     }

@@ -12,18 +12,30 @@ struct FootprintCommand: AsyncParsableCommand {
             Each kind of value gets its own process with one peer. `product` is a struct of 1.2 kB. `number` is a single integer. \
             `numbers` is an array that is eight times as large as its MessagePack encoding. `text` is a string that zstd compresses to \
             less than a tenth. A single peer has no connections, so their eighth of the memory is subtracted from the limit.
-            """)
+            """
+    )
 
-    enum Kind: String, CaseIterable, ExpressibleByArgument { case product, number, numbers, text }
+    enum Kind: String, CaseIterable, ExpressibleByArgument {
+        case product
+        case number
+        case numbers
+        case text
+    }
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "The peer's memory in MiB.") var memory = 256
     @Option(help: .hidden) var kind: Kind?
 
-    func validate() throws { guard (16...32_768).contains(memory) else { throw ValidationError("--memory must be 16...32768") } }
+    func validate() throws {
+        guard (16...32_768).contains(memory) else {
+            throw ValidationError("--memory must be 16...32768")
+        }
+    }
 
     func run() async throws {
-        if let kind { return print(try await peakMebibytes(kind)) }
+        if let kind {
+            return print(try await peakMebibytes(kind))
+        }
         Machine.write(asJSON: json)
         var measurements = Measurements()
         for kind in Kind.allCases {
@@ -39,9 +51,12 @@ struct FootprintCommand: AsyncParsableCommand {
     private func peakMebibytes(_ kind: Kind) async throws -> Double {
         ChildProcess.endWithStandardInput()
         switch kind {
-        case .product: try await fill(.json, ShopProduct.init)
-        case .number: try await fill(.messagePack) { $0 }
-        case .numbers: try await fill(.messagePack) { Array(repeating: $0 % 100, count: 1000) }
+        case .product:
+            try await fill(.json, ShopProduct.init)
+        case .number:
+            try await fill(.messagePack) { $0 }
+        case .numbers:
+            try await fill(.messagePack) { Array(repeating: $0 % 100, count: 1000) }
         case .text:
             try await fill(ValueCodec<String>.utf8.compressed()) { key in (0..<200).map { "<td>\(key) has item \($0 % 40)</td>" }.joined() }
         }
@@ -59,12 +74,15 @@ struct FootprintCommand: AsyncParsableCommand {
         configuration.security = .insecure
         configuration.memory = .megabytes(memory)
         configuration.logger.logLevel = .error
-        let peer = try CachePeer(configuration: configuration), cache = peer.cache("values", key: Int.self, value: Value.self, codec: codec)
+        let peer = try CachePeer(configuration: configuration)
+        let cache = peer.cache("values", key: Int.self, value: Value.self, codec: codec)
         let running = Task { try await peer.run() }
         defer { running.cancel() }
         var count = 0
         while Int(peer.snapshot().evictions) * 3 <= count {
-            for key in count..<count + 10_000 { try await cache.set(key, value(key)) }
+            for key in count..<count + 10_000 {
+                try await cache.set(key, value(key))
+            }
             count += 10_000
         }
     }

@@ -6,7 +6,9 @@ struct MaintenanceSchedule {
     private let sweepBytes: Int
     private var next: UInt64 = 0
 
-    init(_ shape: MemoryShape) { sweepBytes = shape.sweepMegabytes << 20 }
+    init(_ shape: MemoryShape) {
+        sweepBytes = shape.sweepMegabytes << 20
+    }
 
     /// Runs maintenance unless it already ran within the last 100 ms.
     mutating func run(_ store: StoreSubject) {
@@ -22,7 +24,10 @@ struct MaintenanceSchedule {
 final class StopFlag: Sendable {
     private let state = Atomic<Bool>(false)
     var isSet: Bool { state.load(ordering: .relaxed) }
-    func set() { state.store(true, ordering: .relaxed) }
+
+    func set() {
+        state.store(true, ordering: .relaxed)
+    }
 }
 
 /// Records when the resident memory dropped to its target.
@@ -33,13 +38,20 @@ final class ResidentMemoryMonitor: Sendable {
         /// The resident memory in bytes, from the last sample taken in the first five seconds.
         var residentAfter5s = 0
     }
+
     private let state = Mutex(MonitorResult())
     var result: MonitorResult { state.withLock { $0 } }
 
     func record(_ seconds: Double, resident: Int, target: Int) {
         state.withLock { state in
-            if resident > target { state.reached = nil } else if state.reached == nil { state.reached = seconds }
-            if seconds <= 5 { state.residentAfter5s = resident }
+            if resident > target {
+                state.reached = nil
+            } else if state.reached == nil {
+                state.reached = seconds
+            }
+            if seconds <= 5 {
+                state.residentAfter5s = resident
+            }
         }
     }
 }
@@ -48,13 +60,18 @@ final class ResidentMemoryMonitor: Sendable {
 struct KeyWriter: ~Copyable {
     private let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: Workload.keyBytes, alignment: 8)
 
-    init() { bytes.copyBytes(from: "key:0000000000000".utf8) }
+    init() {
+        bytes.copyBytes(from: "key:0000000000000".utf8)
+    }
 
-    deinit { bytes.deallocate() }
+    deinit {
+        bytes.deallocate()
+    }
 
     /// Returns the key with the given number. The buffer is valid until the next call.
     mutating func write(_ number: Int) -> UnsafeRawBufferPointer {
-        var left = number, position = Workload.keyBytes - 1
+        var left = number
+        var position = Workload.keyBytes - 1
         while position > 3 {
             bytes[position] = UInt8(ascii: "0") + UInt8(truncatingIfNeeded: left % 10)
             left /= 10

@@ -16,7 +16,8 @@ struct MemoryCommand: AsyncParsableCommand {
             halved: halves the limit while two threads read and write. A result of ten seconds means that the new limit was not reached.
 
             Resident memory is the growth since before the store was created. Each part runs in its own process.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -26,18 +27,23 @@ struct MemoryCommand: AsyncParsableCommand {
     @Flag(help: "Skip the comparisons with other systems.") var noPeers = false
 
     func validate() throws {
-        guard rounds >= 1 else { throw ValidationError("--rounds must be positive") }
+        guard rounds >= 1 else {
+            throw ValidationError("--rounds must be positive")
+        }
         _ = try (chosenParts, chosenPolicies)
     }
 
     private var chosenParts: [MemoryPart] {
         get throws {
             try parts.split(separator: ",").map {
-                guard let part = MemoryPart(rawValue: String($0)) else { throw ValidationError("--parts: \"\($0)\" is not a valid value") }
+                guard let part = MemoryPart(rawValue: String($0)) else {
+                    throw ValidationError("--parts: \"\($0)\" is not a valid value")
+                }
                 return part
             }
         }
     }
+
     private var chosenPolicies: [StoreSubject.Policy] { get throws { try StoreSubject.Policy.list(policies) } }
 
     func run() async throws {
@@ -51,7 +57,9 @@ struct MemoryCommand: AsyncParsableCommand {
                     for measurement in try measure(part, policy) {
                         let name = "memory.\(part.rawValue).\(policy.rawValue).\(measurement.name)"
                         let servers = part == .overhead ? others : []
-                        if servers.isEmpty { measurements.add(name, measurement.value, measurement.unit) }
+                        if servers.isEmpty {
+                            measurements.add(name, measurement.value, measurement.unit)
+                        }
                         for server in servers {
                             let baseline = measurement.name == "rss" ? server.resident : server.counted
                             measurements.add(name, measurement.value, measurement.unit, peer: (server.name, baseline))
@@ -75,7 +83,11 @@ struct MemoryCommand: AsyncParsableCommand {
 }
 
 /// One of the experiments that ``MemoryCommand`` runs.
-enum MemoryPart: String, CaseIterable, ExpressibleByArgument { case overhead, churn, halved }
+enum MemoryPart: String, CaseIterable, ExpressibleByArgument {
+    case overhead
+    case churn
+    case halved
+}
 
 /// The sizes and limits that the memory experiments use.
 struct MemoryShape: ParsableArguments {

@@ -3,7 +3,8 @@ import Foundation
 
 /// The other cache servers with which ``MemoryCommand`` compares the memory overhead per entry.
 enum OtherServer: String, CaseIterable {
-    case redis, memcached
+    case redis
+    case memcached
 
     struct Overhead {
         var name: String
@@ -27,12 +28,14 @@ enum OtherServer: String, CaseIterable {
         let connection = try TextConnection(port: server.port)
         defer { connection.end() }
         usleep(300_000)
-        let countedBefore = try counted(connection), residentBefore = ResidentMemory.exact("\(server.processIdentifier)")
+        let countedBefore = try counted(connection)
+        let residentBefore = ResidentMemory.exact("\(server.processIdentifier)")
         try fill(connection, shape)
         sleep(2)  // memcached grows its hash table in the background and then frees the old one.
         let bytes = try Double(counted(connection) - countedBefore)
         let resident = Double(ResidentMemory.exact("\(server.processIdentifier)") - residentBefore)
-        let entries = Double(shape.entries), payload = Double(Workload.keyBytes + shape.valueBytes)
+        let entries = Double(shape.entries)
+        let payload = Double(Workload.keyBytes + shape.valueBytes)
         return Overhead(name: rawValue, counted: bytes / entries - payload, resident: resident / entries - payload)
     }
 
@@ -44,8 +47,10 @@ enum OtherServer: String, CaseIterable {
             for number in numbers {
                 let key = Workload.key(number)
                 switch self {
-                case .redis: text += "*3\r\n$3\r\nSET\r\n$\(key.utf8.count)\r\n\(key)\r\n$\(value.count)\r\n".utf8
-                case .memcached: text += "set \(key) 0 0 \(value.count)\r\n".utf8
+                case .redis:
+                    text += "*3\r\n$3\r\nSET\r\n$\(key.utf8.count)\r\n\(key)\r\n$\(value.count)\r\n".utf8
+                case .memcached:
+                    text += "set \(key) 0 0 \(value.count)\r\n".utf8
                 }
                 text += value
                 text += "\r\n".utf8

@@ -13,18 +13,27 @@ struct NearCommand: AsyncParsableCommand {
 
             Caffeine returns a reference. groupcache stores bytes, so a view of them needs no copy. Its ProtoSink returns a decoded \
             value, as PeerCache and Caffeine do. That case uses the simplest possible 100-byte message.
-            """)
+            """
+    )
 
     @OptionGroup var options: ComparisonOptions
     @Option(help: "Kinds of value, separated by commas: plain, object.") var values = "plain,object"
 
-    func validate() throws { _ = try chosenValues }
+    func validate() throws {
+        _ = try chosenValues
+    }
 
-    private enum Kind: String { case plain, object }
+    private enum Kind: String {
+        case plain
+        case object
+    }
+
     private var chosenValues: [Kind] {
         get throws {
             try values.split(separator: ",").map {
-                guard let kind = Kind(rawValue: String($0)) else { throw ValidationError("--values: \"\($0)\" is not a valid value") }
+                guard let kind = Kind(rawValue: String($0)) else {
+                    throw ValidationError("--values: \"\($0)\" is not a valid value")
+                }
                 return kind
             }
         }
@@ -38,22 +47,37 @@ struct NearCommand: AsyncParsableCommand {
             var runs: [any NearRun] = []
             for kind in try chosenValues {
                 switch kind {
-                case .plain: runs.append(try await PlainRun(NearPeer(workload, PlainValue.codec) { PlainValue($0) }))
-                case .object: runs.append(try await ObjectRun(NearPeer(workload, ObjectValue.codec) { ObjectValue(PlainValue($0)) }))
+                case .plain:
+                    runs.append(try await PlainRun(NearPeer(workload, PlainValue.codec) { PlainValue($0) }))
+                case .object:
+                    runs.append(try await ObjectRun(NearPeer(workload, ObjectValue.codec) { ObjectValue(PlainValue($0)) }))
                 }
             }
             let programs = try options.start([.groupcache, .caffeine], workload, capacity: keyCount + keyCount / 20)
-            do { try await runRounds(keyCount, runs, programs, &comparison) } catch {
-                for run in runs { await run.stop() }
+            do {
+                try await runRounds(keyCount, runs, programs, &comparison)
+            } catch {
+                for run in runs {
+                    await run.stop()
+                }
                 throw error
             }
-            for run in runs { await run.stop() }
-            for program in programs { program.stop() }
+            for run in runs {
+                await run.stop()
+            }
+            for program in programs {
+                program.stop()
+            }
         }
         comparison.report(asJSON: options.json)
     }
 
-    private func runRounds(_ keyCount: Int, _ runs: [any NearRun], _ programs: [BaselineProgram], _ comparison: inout Comparison)
+    private func runRounds(
+        _ keyCount: Int,
+        _ runs: [any NearRun],
+        _ programs: [BaselineProgram],
+        _ comparison: inout Comparison
+    )
         async throws
     {
         let others = programs.flatMap { program in
@@ -73,6 +97,8 @@ struct NearCommand: AsyncParsableCommand {
                 comparison.addScaling(name, means)
             }
         }
-        for run in runs { try run.check() }
+        for run in runs {
+            try run.check()
+        }
     }
 }

@@ -26,13 +26,24 @@ final class NearPeer<Value: Sendable>: Sendable {
         let peer = try CachePeer(configuration: configuration)
         Scraping.begin(peer)
         cache = peer.cache(
-            "near", key: String.self, value: Value.self, codec: codec, options: CacheOptions(copies: 1, nearFor: .seconds(24 * 3600)))
+            "near",
+            key: String.self,
+            value: Value.self,
+            codec: codec,
+            options: CacheOptions(copies: 1, nearFor: .seconds(24 * 3600))
+        )
         self.peer = peer
         running = Task { try await peer.run() }
         keys = workload.threads.map { _ in KeyStrings(count: workload.keyCount) }
-        while peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
-        for number in 0..<workload.keyCount { try await cache.set(keys[0].all[number], value(number)) }
-        guard peer.snapshot().nearEntries == workload.keyCount else { throw ValidationError("the near store did not retain all keys") }
+        while peer.address == nil {
+            try await Task.sleep(for: .milliseconds(5))
+        }
+        for number in 0..<workload.keyCount {
+            try await cache.set(keys[0].all[number], value(number))
+        }
+        guard peer.snapshot().nearEntries == workload.keyCount else {
+            throw ValidationError("the near store did not retain all keys")
+        }
     }
 
     /// The number of reads served from the near cache.
@@ -50,11 +61,15 @@ final class KeyStrings: @unchecked Sendable {
 
     init(count: Int) {
         let strings = UnsafeMutableBufferPointer<String>.allocate(capacity: count)
-        for number in 0..<count { strings.initializeElement(at: number, to: Workload.key(number)) }
+        for number in 0..<count {
+            strings.initializeElement(at: number, to: Workload.key(number))
+        }
         all = UnsafeBufferPointer(strings)
     }
 
-    deinit { UnsafeMutableBufferPointer(mutating: all).deinitialize().deallocate() }
+    deinit {
+        UnsafeMutableBufferPointer(mutating: all).deinitialize().deallocate()
+    }
 }
 
 /// A 100-byte value that contains no references.
@@ -63,24 +78,35 @@ struct PlainValue: Sendable {
     private var middle: (UInt64, UInt64, UInt64, UInt64, UInt64, UInt64) = (7, 8, 9, 10, 11, 12)
     var number: UInt32
 
-    init(_ number: Int) { self.number = UInt32(truncatingIfNeeded: number) }
+    init(_ number: Int) {
+        self.number = UInt32(truncatingIfNeeded: number)
+    }
 
     static let codec = ValueCodec<PlainValue>(
-        name: "plain", encode: { ByteBuffer(repeating: 1, count: 96) + ByteBuffer(integer: $0.number) },
+        name: "plain",
+        encode: { ByteBuffer(repeating: 1, count: 96) + ByteBuffer(integer: $0.number) },
         decode: { buffer in
-            guard let number = buffer.getInteger(at: buffer.writerIndex - 4, as: UInt32.self) else { throw ValidationError("no value") }
+            guard let number = buffer.getInteger(at: buffer.writerIndex - 4, as: UInt32.self) else {
+                throw ValidationError("no value")
+            }
             return PlainValue(Int(number))
-        })
+        }
+    )
 }
 
 /// A reference type with the same contents as ``PlainValue``.
 final class ObjectValue: Sendable {
     let value: PlainValue
 
-    init(_ value: PlainValue) { self.value = value }
+    init(_ value: PlainValue) {
+        self.value = value
+    }
 
     static let codec = ValueCodec<ObjectValue>(
-        name: "object", encode: { try PlainValue.codec.encode($0.value) }, decode: { ObjectValue(try PlainValue.codec.decode($0)) })
+        name: "object",
+        encode: { try PlainValue.codec.encode($0.value) },
+        decode: { ObjectValue(try PlainValue.codec.decode($0)) }
+    )
 }
 
 private func + (left: ByteBuffer, right: ByteBuffer) -> ByteBuffer {

@@ -12,7 +12,8 @@ struct RedisCommand: AsyncParsableCommand {
         discussion: """
             redis-benchmark sends the same load to both systems, from 50 clients with one connection each. The answering metric is the \
             CPU time per command, summed over all servers.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -34,7 +35,8 @@ struct RedisCommand: AsyncParsableCommand {
     func validate() throws {
         guard rounds >= 1, seconds > 0, clients >= 1, keys >= 1, valueBytes >= 0, loops >= 1 else {
             throw ValidationError(
-                "--rounds, --seconds, --clients, --keys and --loops must be positive, and --value-bytes must not be negative")
+                "--rounds, --seconds, --clients, --keys and --loops must be positive, and --value-bytes must not be negative"
+            )
         }
         _ = try positiveNumbers(peers, "--peers")
     }
@@ -48,7 +50,11 @@ struct RedisCommand: AsyncParsableCommand {
             var settings = BenchPeer.Settings.rpc(.fast)
             settings.secret = BenchPeer.randomSecret()
             let children = try RpcCluster.children(count, loops: loops, .redis, &settings)
-            defer { for child in children { child.stop() } }
+            defer {
+                for child in children {
+                    child.stop()
+                }
+            }
             let ports = try children.map { child in PeerPort(port: try child.readResponse(Int.self), process: child) }
             try await Task.sleep(for: .seconds(2))  // Allow time for the peers to agree on the placement.
             let own = try RedisRun(ports, keys: keys, valueBytes: valueBytes)
@@ -70,5 +76,8 @@ private struct PeerPort: ListeningProcess {
     let port: Int
     let process: ChildProcess
     var processIdentifier: Int32 { process.processIdentifier }
-    func stop() { process.stop() }
+
+    func stop() {
+        process.stop()
+    }
 }

@@ -10,7 +10,8 @@ struct ReplicasCommand: ParsableCommand {
             Each seed runs a cluster of real stores and replication state machines in virtual time, with 2,000 reads and writes while \
             peers join, leave and crash. A run fails if a read returns a value older than a write that preceded it, if replicas differ \
             at the end, or if work never finishes. A failure prints the seed that reproduces it and causes a nonzero exit status.
-            """)
+            """
+    )
 
     @Option(help: "The first seed.") var seed: UInt64 = 1
     @Option(help: "Seeds.") var count = 200
@@ -24,7 +25,14 @@ struct ReplicasCommand: ParsableCommand {
 
     func run() throws {
         let end = Clock.nanoseconds.addingReportingOverflow(UInt64(minutes).multipliedReportingOverflow(by: 60_000_000_000).partialValue)
-        var (runs, failures, hits, loads, warm, moves, crashes, repairs) = (0, 0, 0, 0, 0, 0, 0, 0)
+        var runs = 0
+        var failures = 0
+        var hits = 0
+        var loads = 0
+        var warm = 0
+        var moves = 0
+        var crashes = 0
+        var repairs = 0
         for seed in seed..<seed + UInt64(count) {
             guard end.overflow || minutes > 1_000_000 || Clock.nanoseconds < end.partialValue else { break }
             let run = try ReplicaRun(seed: seed)
@@ -42,7 +50,10 @@ struct ReplicasCommand: ParsableCommand {
         }
         print(
             "\(runs) runs: \(hits) hits, \(warm) forwarded reads, \(loads) loads, \(moves) joins and leaves, \(crashes) crashes, "
-                + "\(repairs) repairs; \(failures) failed")
-        if failures > 0 || hits == 0 || warm == 0 || moves == 0 { throw ExitCode.failure }
+                + "\(repairs) repairs; \(failures) failed"
+        )
+        if failures > 0 || hits == 0 || warm == 0 || moves == 0 {
+            throw ExitCode.failure
+        }
     }
 }

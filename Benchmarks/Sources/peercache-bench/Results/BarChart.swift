@@ -13,16 +13,25 @@ struct BarChart {
         var bars: [Bar]
     }
 
-    private static let columns = 3, panelWidth = 310, nameWidth = 100, barWidthMax = 135, barHeight = 22, headingHeight = 44, margin = 14
+    private static let columns = 3
+    private static let panelWidth = 310
+    private static let nameWidth = 100
+    private static let barWidthMax = 135
+    private static let barHeight = 22
+    private static let headingHeight = 44
+    private static let margin = 14
 
     var title: String
     var panels: [Panel]
 
     var svg: String {
-        var body = "", top = Self.margin
+        var body = ""
+        var top = Self.margin
         for start in stride(from: 0, to: panels.count, by: Self.columns) {
             let row = panels[start...].prefix(Self.columns)
-            for (column, panel) in row.enumerated() { body += draw(panel, left: Self.margin + column * Self.panelWidth, top: top) }
+            for (column, panel) in row.enumerated() {
+                body += draw(panel, left: Self.margin + column * Self.panelWidth, top: top)
+            }
             top += Self.headingHeight + (row.map(\.bars.count).max() ?? 0) * Self.barHeight + Self.margin
         }
         let width = 2 * Self.margin + Self.columns * Self.panelWidth
@@ -42,7 +51,8 @@ struct BarChart {
         }
         var svg = text(panel.title, x: left, y: top + 14, " font-weight=\"bold\"")
         svg += text(panel.isHigherBetter ? "higher is better" : "lower is better", x: left, y: top + 30, " fill=\"#666\"")
-        let highest = panel.bars.map(\.value).max() ?? 0, barLeft = left + Self.nameWidth
+        let highest = panel.bars.map(\.value).max() ?? 0
+        let barLeft = left + Self.nameWidth
         for (index, bar) in panel.bars.enumerated() {
             let y = top + Self.headingHeight + index * Self.barHeight - 4
             let width = highest > 0 ? Int((bar.value / highest * Double(Self.barWidthMax)).rounded()) : 0
@@ -53,5 +63,7 @@ struct BarChart {
         return svg
     }
 
-    private static func escaped(_ text: String) -> String { text.replacing("&", with: "&amp;").replacing("<", with: "&lt;") }
+    private static func escaped(_ text: String) -> String {
+        text.replacing("&", with: "&amp;").replacing("<", with: "&lt;")
+    }
 }

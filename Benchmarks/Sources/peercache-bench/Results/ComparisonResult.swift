@@ -17,10 +17,15 @@ struct ComparisonResult {
         var metric: String
         var value: Double
         var unit: String
-        var min, max: Double?
+        var min: Double?
+        var max: Double?
         var peer: String?
-        var peerValue, peerMin, peerMax: Double?
-        var ratio, ratioMin, ratioMax: Double?
+        var peerValue: Double?
+        var peerMin: Double?
+        var peerMax: Double?
+        var ratio: Double?
+        var ratioMin: Double?
+        var ratioMax: Double?
         var bar: Double?
     }
 
@@ -44,7 +49,9 @@ struct ComparisonResult {
                 all.append(ComparisonResult(heading: heading, lines: [String(line)]))
                 continue
             }
-            guard !all.isEmpty else { throw ValidationError("\(source): the first line is not a comparison heading") }
+            guard !all.isEmpty else {
+                throw ValidationError("\(source): the first line is not a comparison heading")
+            }
             all[all.count - 1].lines.append(String(line))
             if let machine = try? decoder.decode(MachineLine.self, from: data) {
                 all[all.count - 1].machine = machine.machine
@@ -61,7 +68,9 @@ struct ComparisonResult {
     var markdown: String {
         var text = "## \(heading.comparison)\n\n\(heading.question)\n\n"
         text += "`\(heading.command)`, \(heading.date), commit \(heading.commit), \(Int(heading.seconds.rounded())) s.\n"
-        if let machine { text += "\(machine.description).\n" }
+        if let machine {
+            text += "\(machine.description).\n"
+        }
         return text + "\n" + Report.markdown(rows)
     }
 

@@ -3,19 +3,23 @@ import Foundation
 
 /// Writes the headline results into the project's README.
 enum Headlines {
-    private static let begin = "<!-- Benchmarks/run writes what follows -->\n", end = "<!-- to here -->"
+    private static let begin = "<!-- Benchmarks/run writes what follows -->\n"
+    private static let end = "<!-- to here -->"
 
     /// Replaces the text between the two marker comments of a page. Does nothing if the service has not been measured.
     static func write(_ results: ResultsPage, into path: String) throws {
         let answers = results.answers(to: .service).filter(\.row.isCharted)
-        if answers.isEmpty { return }
+        if answers.isEmpty {
+            return
+        }
         let url = URL(filePath: path)
         let page = try String(contentsOf: url, encoding: .utf8)
         guard let start = page.range(of: begin), let stop = page.range(of: end, range: start.upperBound..<page.endIndex) else {
             throw ValidationError("\(path) must contain the line \(begin)followed later by the line \(end)")
         }
         let summary = answers.prefix(1).map { answer in
-            let (own, redis) = (answer.own.value, answer.own.peerValue ?? 0)
+            let own = answer.own.value
+            let redis = answer.own.peerValue ?? 0
             return "PeerCache serves \(Report.text(own)) requests per second, and Redis serves \(Report.text(redis))"
         }
         let text = "\n![\(summary.joined())](Benchmarks/Charts/service.svg)\n\n" + results.origin(of: ["service"]) + "\n"

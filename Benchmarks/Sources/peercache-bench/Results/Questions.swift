@@ -11,7 +11,10 @@ struct Question {
 
         /// - Parameter comparison: Needed only if it differs from the first part of the metric's name.
         init(_ label: String, _ metric: String, in comparison: String? = nil, against others: [String] = [], isCharted: Bool = false) {
-            (self.label, self.metric, self.others, self.isCharted) = (label, metric, others, isCharted)
+            self.label = label
+            self.metric = metric
+            self.others = others
+            self.isCharted = isCharted
             self.comparison = comparison ?? String(metric.prefix { $0 != "." })
         }
     }
@@ -39,7 +42,8 @@ extension Question {
             """,
         chart: "service",
         rows: [("Full load", "full"), ("Rolling deploy", "deploy"), ("At 1,000 requests per second", "paced")].flatMap {
-            title, phase in
+            title,
+            phase in
             let isCharted = phase != "paced"
             let throughput = Row("\(title): requests per second", "service.\(phase).throughput", against: redis, isCharted: isCharted)
             return (isCharted ? [throughput] : []) + [
@@ -51,7 +55,8 @@ extension Question {
         } + [
             Row("Failed requests during the deploy", "service.deploy.failed", against: redis),
             Row("CPU per cache read", "service.read.cpu", against: redis),
-        ])
+        ]
+    )
 
     private static let local = Question(
         title: "What does a read in the same process cost?",
@@ -62,7 +67,8 @@ extension Question {
             Row("Near hit, 100,000 structs", "near.peek.plain.100000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
             Row("Near hit, 10,000 objects", "near.peek.object.10000.threads1", against: ["Caffeine", "groupcache"], isCharted: true),
             Row("A field of an `Everywhere` value", "everywhere.field", against: ["Mutex"]),
-        ])
+        ]
+    )
 
     private static let remote = Question(
         title: "What does a read from another process cost?",
@@ -75,10 +81,19 @@ extension Question {
         rows: [("2", "rpc"), ("8", "rpc8")].flatMap { peers, comparison in
             [
                 Row(
-                    "\(peers) peers, 1 caller", "rpc.get.1.global.throughput", in: comparison, against: ["redis", "floor"], isCharted: true),
+                    "\(peers) peers, 1 caller",
+                    "rpc.get.1.global.throughput",
+                    in: comparison,
+                    against: ["redis", "floor"],
+                    isCharted: true
+                ),
                 Row(
-                    "\(peers) peers, 50 callers", "rpc.get.50.global.throughput", in: comparison,
-                    against: ["redis", "valkey", "memcached", "groupcache"], isCharted: true),
+                    "\(peers) peers, 50 callers",
+                    "rpc.get.50.global.throughput",
+                    in: comparison,
+                    against: ["redis", "valkey", "memcached", "groupcache"],
+                    isCharted: true
+                ),
                 Row("\(peers) peers, 50 callers: p99", "rpc.get.50.global.p99", in: comparison, against: redis, isCharted: true),
                 Row("\(peers) peers, 50 callers: owners' CPU per read", "rpc.get.50.global.answering", in: comparison, against: redis),
             ]
@@ -87,26 +102,31 @@ extension Question {
             Row("3 peers that also call, 50 callers", "three.get.50.embedded.throughput", against: redis),
             Row("Strict cache, 50 callers", "rpc.get.50.global.throughput", in: "strict", against: redis),
             Row("With encryption, 50 callers", "encryption.get.50.100.throughput", against: ["without encryption"]),
-        ])
+        ]
+    )
 
     private static let many = Question(
-        title: "How fast are batches and large values?", method: "One other peer owns all keys.",
+        title: "How fast are batches and large values?",
+        method: "One other peer owns all keys.",
         rows: [
             Row("`getMany` of 10 keys, 32 callers: keys per second", "many.10.32.keys", against: redis),
             Row("`getMany` of 100 keys, 32 callers: keys per second", "many.100.32.keys", against: redis),
             Row("Values of 16 KiB", "values.get.16384.throughput", against: redis),
             Row("Values of 4 MiB", "values.get.4194304.throughput", against: redis),
             Row("Median latency of a small read beside reads of 4 MiB", "values.beside.4194304.p50", against: redis),
-        ])
+        ]
+    )
 
     private static let writes = Question(
-        title: "What do writes and replicas cost?", method: "50 callers set 100-byte values that other peers own.",
+        title: "What do writes and replicas cost?",
+        method: "50 callers set 100-byte values that other peers own.",
         rows: [
             Row("1 copy", "copies.1.1.set.50.throughput", against: redis),
             Row("2 copies, the default", "copies.2.1.set.50.throughput", against: redis),
             Row("3 copies, acknowledged by 2", "copies.3.2.set.50.throughput", against: ["redis SET and WAIT"]),
             Row("Strict cache", "rpc.set.50.global.throughput", in: "strict", against: ["redis SET and WAIT"]),
-        ])
+        ]
+    )
 
     private static let features = Question(
         title: "What do rate limits, channels and dependencies cost?",
@@ -116,7 +136,8 @@ extension Question {
             Row("A message reaches nine other instances, median", "channels.all.p50"),
             Row("Dependencies: CPU per peer", "dependencies.cores", against: ["no dependents"]),
             Row("Dependencies: time per invalidation", "dependencies.latency", against: ["no dependents"]),
-        ])
+        ]
+    )
 
     private static let footprint = Question(
         title: "How much memory does a full peer take?",
@@ -127,17 +148,20 @@ extension Question {
         rows: [
             ("Structs of 1.2 kB", "product"), ("Integers", "number"), ("Arrays of small integers", "numbers"), ("Compressed text", "text"),
         ]
-        .map { Row($0, "footprint.\($1)", against: ["recommended"]) })
+        .map { Row($0, "footprint.\($1)", against: ["recommended"]) }
+    )
 
     private static let redisPort = Question(
         title: "How fast is the Redis port?",
         method: "`redis-benchmark` connects to one peer. In a cluster of three, that peer forwards two thirds of the commands.",
         rows: [("1 peer", 1), ("3 peers", 3)].flatMap { title, peers in
             ["GET", "SET", "GET pipelined"].map { Row("\(title): \($0)", "redis.\(peers).\($0).throughput", against: redis) }
-        })
+        }
+    )
 
     private static let store = Question(
-        title: "What does the store cost?", method: "These rows measure the byte store alone, with 100-byte values.",
+        title: "What does the store cost?",
+        method: "These rows measure the byte store alone, with 100-byte values.",
         rows: [
             Row("Read, 100,000 keys", "store.get.lru.100000.threads1", against: ["fastcache", "Caffeine"]),
             Row("Write, 1,000,000 keys", "store.set.lru.1000000.threads1", against: ["fastcache", "Caffeine"]),
@@ -145,15 +169,18 @@ extension Question {
             Row("Memory beyond the key and the value", "memory.overhead.lru.rss", against: ["redis", "memcached"]),
             Row("Time to free a million entries that expire together", "expiry.lru.memory"),
             Row("p99.9 of reads during that time", "expiry.lru.copy.p99.9", against: ["before"]),
-        ])
+        ]
+    )
 
     private static let hitRatio = Question(
-        title: "Which eviction policy gets more hits?", method: "The policies replay recorded traces at several cache sizes.",
+        title: "Which eviction policy gets more hits?",
+        method: "The policies replay recorded traces at several cache sizes.",
         rows: [
             Row("Mean hit ratio of `.tinyLFU`", "hit-ratio.mean.tinyLFU", against: ["best"]),
             Row("Mean hit ratio of `.lru`", "hit-ratio.mean.lru", against: ["best"]),
             Row("Time per request of `.tinyLFU` on a web trace", "hit-ratio.time.web12.tinyLFU", against: ["lru"]),
-        ])
+        ]
+    )
 
     private static let changes = Question(
         title: "What happens when instances come and go?",
@@ -166,21 +193,26 @@ extension Question {
                 Row("\($0): values reloaded", "deploy.\($1).loads"), Row("\($0): failed", "deploy.\($1).failed"),
                 Row("\($0): p99", "deploy.\($1).p99"),
             ]
-        })
+        }
+    )
 
     private static let failures = Question(
-        title: "How soon is a failure detected?", method: "The first row uses real processes. The others are simulated in virtual time.",
+        title: "How soon is a failure detected?",
+        method: "The first row uses real processes. The others are simulated in virtual time.",
         rows: [
             Row("16 peers: the last one notices a `kill -9`", "members.kill.16.last", against: ["memberlist"]),
             Row("128 peers: a killed process, p99", "crash.128.0%.p99", in: "gossip"),
             Row("128 peers: a machine that stops responding, p99", "silent.128.0%.p.streams.detect.p99", in: "gossip"),
-        ])
+        ]
+    )
 
     private static let size = Question(
-        title: "What does a larger cluster cost?", method: "Each idle peer is a process of its own.",
+        title: "What does a larger cluster cost?",
+        method: "Each idle peer is a process of its own.",
         rows: [
             Row("CPU of an idle peer, among 16", "size.16.idle.cpu"), Row("Traffic of an idle peer, among 16", "size.16.idle.sent"),
             Row("Computing the placement for 128 peers", "size.placement.128"),
             Row("Computing the placement for 1,000 peers", "size.placement.1000"),
-        ])
+        ]
+    )
 }

@@ -10,7 +10,8 @@ struct ResultsCommand: ParsableCommand {
             Each comparison starts with the line {"comparison": NAME, "question": TEXT, "command": TEXT, "date": TEXT, "commit": TEXT, \
             "seconds": NUMBER}, followed by the output of its command. The results file has the same format. Comparisons in the input \
             replace those with the same name in the file, and the rest are kept. With no input, the pages are regenerated from the file.
-            """)
+            """
+    )
 
     @Option(help: "Results file in JSON lines format. It is created if it is missing.") var results: String
     @Option(help: "Markdown file to write. Its charts go into the folder Charts beside it.") var markdown: String
@@ -30,11 +31,16 @@ struct ResultsCommand: ParsableCommand {
         }
         let lines = all.flatMap(\.lines).joined(separator: "\n") + "\n"
         try lines.write(toFile: results, atomically: true, encoding: .utf8)
-        let page = ResultsPage(results: all), charts = URL(filePath: markdown).deletingLastPathComponent().appending(path: "Charts")
+        let page = ResultsPage(results: all)
+        let charts = URL(filePath: markdown).deletingLastPathComponent().appending(path: "Charts")
         try page.markdown.write(toFile: markdown, atomically: true, encoding: .utf8)
         try FileManager.default.createDirectory(at: charts, withIntermediateDirectories: true)
-        for (name, svg) in page.charts { try svg.write(to: charts.appending(path: name), atomically: true, encoding: .utf8) }
-        if let readme { try Headlines.write(page, into: readme) }
+        for (name, svg) in page.charts {
+            try svg.write(to: charts.appending(path: name), atomically: true, encoding: .utf8)
+        }
+        if let readme {
+            try Headlines.write(page, into: readme)
+        }
         print(new.map(\.markdown).joined(separator: "\n"))
         for question in Question.all {
             let found = page.answers(to: question).map(\.row.label)

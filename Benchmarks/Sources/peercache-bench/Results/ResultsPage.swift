@@ -53,11 +53,15 @@ struct ResultsPage {
 
     private func section(_ question: Question) -> String {
         let answers = answers(to: question)
-        if answers.isEmpty { return "" }
+        if answers.isEmpty {
+            return ""
+        }
         var rows = [["measurement", "PeerCache", "compared with", "its result", "ratio"]]
         for answer in answers {
             let own = [answer.row.label, Self.quantity(answer.own.value, answer.own.unit)]
-            if answer.others.isEmpty { rows.append(own + ["", "", ""]) }
+            if answer.others.isEmpty {
+                rows.append(own + ["", "", ""])
+            }
             for (index, other) in answer.others.enumerated() {
                 let spread = Report.spread(other.ratioMin, other.ratioMax)
                 let ratio = (other.ratio.map(Report.text) ?? "") + (spread.isEmpty ? "" : " (\(spread))")
@@ -75,8 +79,10 @@ struct ResultsPage {
                 let unit = answer.own.unit
                 let bars = [("PeerCache", answer.own.value)] + answer.others.map { ($0.peer ?? "", $0.peerValue ?? 0) }
                 return BarChart.Panel(
-                    title: answer.row.label, isHigherBetter: unit.hasSuffix("/s"),
-                    bars: bars.map { BarChart.Bar(name: $0, value: $1, text: Self.quantity($1, unit)) })
+                    title: answer.row.label,
+                    isHigherBetter: unit.hasSuffix("/s"),
+                    bars: bars.map { BarChart.Bar(name: $0, value: $1, text: Self.quantity($1, unit)) }
+                )
             }
             guard let name = question.chart, !panels.isEmpty else { return nil }
             return ("\(name).svg", BarChart(title: question.title, panels: panels).svg)
@@ -86,11 +92,15 @@ struct ResultsPage {
     /// Formats a number with its unit, and abbreviates high rates.
     static func quantity(_ value: Double, _ unit: String) -> String {
         switch unit {
-        case "1/s" where value >= 1e6: "\(Report.text(value / 1e6)) M/s"
-        case "1/s" where value >= 1e3: "\(Report.text(value / 1e3)) k/s"
-        case "1/s": "\(Report.text(value))/s"
+        case "1/s" where value >= 1e6:
+            "\(Report.text(value / 1e6)) M/s"
+        case "1/s" where value >= 1e3:
+            "\(Report.text(value / 1e3)) k/s"
+        case "1/s":
+            "\(Report.text(value))/s"
         // Do not round small values to zero, because one load in 100,000 must not look like no loads at all.
-        default: "\(value == 0 ? "0" : value < 0.01 ? "\(value)" : Report.text(value)) \(unit)"
+        default:
+            "\(value == 0 ? "0" : value < 0.01 ? "\(value)" : Report.text(value)) \(unit)"
         }
     }
 }

@@ -5,7 +5,10 @@ import Foundation
 /// use the Redis ports of running PeerCache peers.
 final class RedisRun: Baseline {
     /// The system to run. Its raw value is the prefix of its executables' names.
-    enum System: String { case redis, valkey }
+    enum System: String {
+        case redis
+        case valkey
+    }
 
     private let system: System
     private let servers: [any ListeningProcess]
@@ -30,15 +33,20 @@ final class RedisRun: Baseline {
         isCluster = masters > 1
         let cluster = isCluster ? "--cluster-enabled yes --cluster-port OTHER" : ""
         servers = try (0..<masters).map { _ in try ServerProcess.redis(cluster, system: system) }
-        if isCluster { try join() }
+        if isCluster {
+            try join()
+        }
         try fill()
     }
 
     /// Uses servers that are already running, and fills them with keys. They must speak the Redis protocol. redis-benchmark connects only
     /// to the first server, but the reported CPU time covers all servers.
     init(_ servers: [any ListeningProcess], keys: Int, valueBytes: Int) throws {
-        (system, isCluster) = (.redis, false)
-        (self.servers, self.keys, self.valueBytes) = (servers, keys, valueBytes)
+        system = .redis
+        isCluster = false
+        self.servers = servers
+        self.keys = keys
+        self.valueBytes = valueBytes
         try fill()
     }
 
@@ -50,29 +58,40 @@ final class RedisRun: Baseline {
         for server in servers {
             for attempt in 0... {
                 let info = ChildProcess.output(of: "\(system)-cli", ["-p", "\(server.port)", "cluster", "info"]) ?? ""
-                if info.contains("cluster_state:ok") { break }
-                guard attempt < 200 else { throw ValidationError("the cluster of \(system)-server did not become ready") }
+                if info.contains("cluster_state:ok") {
+                    break
+                }
+                guard attempt < 200 else {
+                    throw ValidationError("the cluster of \(system)-server did not become ready")
+                }
                 Thread.sleep(forTimeInterval: 0.05)
             }
         }
     }
 
     /// Fills the servers by setting random keys. It sends ten requests per key, which leaves about 1 key in 20,000 unset.
-    private func fill() throws { _ = try benchmark(["-t", "set", "-P", "16"], clients: 10, requests: keys * 10) }
+    private func fill() throws {
+        _ = try benchmark(["-t", "set", "-P", "16"], clients: 10, requests: keys * 10)
+    }
 
     func name(of operation: RpcLoad.Operation, callers: Int) -> String? {
         let system = isCluster ? "\(system) cluster" : "\(system)"
         switch operation {
-        case .get: return "\(system) GET"
-        case .set: return "\(system) SET"
-        case .remove: return "\(system) DEL"
+        case .get:
+            return "\(system) GET"
+        case .set:
+            return "\(system) SET"
+        case .remove:
+            return "\(system) DEL"
         }
     }
 
     func run(_ operation: RpcLoad.Operation, callers: Int, seconds: Double) throws -> LoadResult {
         switch operation {
-        case .get: return try run(["-t", "get"], clients: callers, seconds: seconds)
-        case .set: return try run(["-t", "set"], clients: callers, seconds: seconds)
+        case .get:
+            return try run(["-t", "get"], clients: callers, seconds: seconds)
+        case .set:
+            return try run(["-t", "set"], clients: callers, seconds: seconds)
         case .remove:
             let result = try run(["DEL", isCluster ? "key:{tag}:__rand_int__" : Self.randomKey], clients: callers, seconds: seconds)
             try fill()
@@ -96,7 +115,8 @@ final class RedisRun: Baseline {
     func startBackgroundGets(clients: Int) throws -> ChildProcess {
         try ChildProcess(
             "\(system)-benchmark",
-            ["-p", "\(servers[0].port)", "-t", "get", "-r", "\(keys)", "-c", "\(clients)", "-n", "1000000000", "--csv"])
+            ["-p", "\(servers[0].port)", "-t", "get", "-r", "\(keys)", "-c", "\(clients)", "-n", "1000000000", "--csv"]
+        )
     }
 
     /// Sets a key outside the range that redis-benchmark uses.
@@ -107,14 +127,21 @@ final class RedisRun: Baseline {
         }
     }
 
-    func stop() { for server in servers { server.stop() } }
+    func stop() {
+        for server in servers {
+            server.stop()
+        }
+    }
 
     private func benchmark(_ command: [String], clients: Int, requests: Int) throws -> LoadResult {
         var arguments = [
             "-p", "\(servers[0].port)", "-d", "\(valueBytes)", "-r", "\(keys)", "-c", "\(clients)", "-n", "\(requests)", "--csv",
         ]
-        if isCluster { arguments.append("--cluster") }
-        let processes = servers.map(\.processIdentifier), before = try Clock.processNanoseconds(of: processes)
+        if isCluster {
+            arguments.append("--cluster")
+        }
+        let processes = servers.map(\.processIdentifier)
+        let before = try Clock.processNanoseconds(of: processes)
         guard let csv = ChildProcess.output(of: "\(system)-benchmark", arguments + command), let result = Self.result(csv, requests) else {
             throw ValidationError("\(system)-benchmark failed, or did not print the columns rps, p50, p95 and p99")
         }
@@ -129,12 +156,19 @@ final class RedisRun: Baseline {
         guard let header = lines.first, let row = lines.dropFirst().last?.suffix(header.count).map(\.self), row.count == header.count else {
             return nil
         }
-        func column(_ name: String) -> Double? { header.firstIndex { String($0) == name }.flatMap { Double(String(row[$0])) } }
+        func column(_ name: String) -> Double? {
+            header.firstIndex { String($0) == name }.flatMap { Double(String(row[$0])) }
+        }
         guard let rate = column("rps"), let p50 = column("p50_latency_ms"), let p95 = column("p95_latency_ms"),
             let p99 = column("p99_latency_ms")
         else { return nil }
         return LoadResult(
-            operations: requests, throughput: rate, p50: p50 * 1000, p95: p95 * 1000, p99: p99 * 1000,
-            max: column("max_latency_ms").map { $0 * 1000 })
+            operations: requests,
+            throughput: rate,
+            p50: p50 * 1000,
+            p95: p95 * 1000,
+            p99: p99 * 1000,
+            max: column("max_latency_ms").map { $0 * 1000 }
+        )
     }
 }

@@ -22,7 +22,9 @@ final class RedisWait {
         replica = try ServerProcess.redis("--replicaof 127.0.0.1 \(server.port)")
         for _ in 0..<200 {
             let info = ChildProcess.output(of: "redis-cli", ["-p", "\(replica.port)", "info", "replication"]) ?? ""
-            if info.contains("master_link_status:up") { return }
+            if info.contains("master_link_status:up") {
+                return
+            }
             Thread.sleep(forTimeInterval: 0.05)
         }
         throw ValidationError("the replica did not connect to its redis-server")
@@ -35,8 +37,12 @@ final class RedisWait {
     }
 
     func run(clients: Int, seconds: Double) async throws -> LoadResult {
-        let start = DispatchTime.now().uptimeNanoseconds, end = start + UInt64(seconds * 1e9)
-        let (keys, value, port, loops) = (keys, value, server.port, group)
+        let start = DispatchTime.now().uptimeNanoseconds
+        let end = start + UInt64(seconds * 1e9)
+        let keys = keys
+        let value = value
+        let port = server.port
+        let loops = group
         let recorded = try await withThrowingTaskGroup(of: [UInt64].self) { group in
             for client in 0..<clients {
                 group.addTask {
@@ -50,12 +56,16 @@ final class RedisWait {
                 }
             }
             var all: [UInt64] = []
-            for try await times in group { all += times }
+            for try await times in group {
+                all += times
+            }
             return all
         }
         let elapsed = Double(DispatchTime.now().uptimeNanoseconds - start) / 1e9
         var latencies = Latencies()
-        for time in recorded { latencies.record(time) }
+        for time in recorded {
+            latencies.record(time)
+        }
         return latencies.result(seconds: elapsed)
     }
 }
@@ -63,17 +73,27 @@ final class RedisWait {
 /// One benchmark client. Its handler is confined to the event loop, and the latencies are read after the connection has closed.
 private final class SetAndWait: Sendable {
     private let lines: NIOLockedBox
-    private let keys: Int, value: String, seed: Int, end: UInt64
+    private let keys: Int
+    private let value: String
+    private let seed: Int
+    private let end: UInt64
 
     init(keys: Int, value: String, seed: Int, end: UInt64) {
-        (self.keys, self.value, self.seed, self.end) = (keys, value, seed, end)
+        self.keys = keys
+        self.value = value
+        self.seed = seed
+        self.end = end
         lines = NIOLockedBox()
     }
 
-    func take() -> Handler { Handler(keys: keys, value: value, seed: seed, end: end, box: lines) }
+    func take() -> Handler {
+        Handler(keys: keys, value: value, seed: seed, end: end, box: lines)
+    }
 
     func result() throws -> [UInt64] {
-        guard let times = lines.times else { throw ValidationError("redis refused a SET or a WAIT") }
+        guard let times = lines.times else {
+            throw ValidationError("redis refused a SET or a WAIT")
+        }
         return times
     }
 
@@ -85,21 +105,33 @@ private final class SetAndWait: Sendable {
     final class Handler: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
 
-        private let value: String, end: UInt64, keys: Int, box: NIOLockedBox
+        private let value: String
+        private let end: UInt64
+        private let keys: Int
+        private let box: NIOLockedBox
         private var state: UInt64
-        private var replies = 0, sentAt: UInt64 = 0, hasFailed = false
+        private var replies = 0
+        private var sentAt: UInt64 = 0
+        private var hasFailed = false
         private var times: [UInt64] = []
 
         init(keys: Int, value: String, seed: Int, end: UInt64, box: NIOLockedBox) {
-            (self.keys, self.value, self.end, self.box) = (keys, value, end, box)
+            self.keys = keys
+            self.value = value
+            self.end = end
+            self.box = box
             state = UInt64(seed) &* 0x9E37_79B9_7F4A_7C15 | 1
         }
 
-        func channelActive(context: ChannelHandlerContext) { next(context) }
+        func channelActive(context: ChannelHandlerContext) {
+            next(context)
+        }
 
         private func next(_ context: ChannelHandlerContext) {
             sentAt = DispatchTime.now().uptimeNanoseconds
-            if sentAt >= end { return context.close(promise: nil) }
+            if sentAt >= end {
+                return context.close(promise: nil)
+            }
             state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             let number = String(Int(state >> 33) % keys)
             let key = "key:" + String(repeating: "0", count: 12 - number.count) + number
@@ -110,8 +142,12 @@ private final class SetAndWait: Sendable {
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             for byte in unwrapInboundIn(data).readableBytesView {
-                if byte == UInt8(ascii: "-") { hasFailed = true }
-                if byte == UInt8(ascii: "\n") { replies += 1 }
+                if byte == UInt8(ascii: "-") {
+                    hasFailed = true
+                }
+                if byte == UInt8(ascii: "\n") {
+                    replies += 1
+                }
             }
             guard replies >= 2 else { return }
             replies = 0
@@ -119,6 +155,8 @@ private final class SetAndWait: Sendable {
             next(context)
         }
 
-        func channelInactive(context: ChannelHandlerContext) { box.times = hasFailed ? nil : times }
+        func channelInactive(context: ChannelHandlerContext) {
+            box.times = hasFailed ? nil : times
+        }
     }
 }

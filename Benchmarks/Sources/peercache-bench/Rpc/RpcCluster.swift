@@ -25,8 +25,13 @@ final class RpcCluster {
     ///   - group: The event loops of this process's peer. The default is a new group with `loops` threads.
     ///   - weight: This process's share of the keys, relative to a child's.
     init(
-        others: Int = 1, loops: Int, group: MultiThreadedEventLoopGroup? = nil, isSecured: Bool = true, kind: RpcKind = .fast,
-        memoryMegabytes: Int = 256, weight: Int = 1
+        others: Int = 1,
+        loops: Int,
+        group: MultiThreadedEventLoopGroup? = nil,
+        isSecured: Bool = true,
+        kind: RpcKind = .fast,
+        memoryMegabytes: Int = 256,
+        weight: Int = 1
     ) throws {
         var settings = BenchPeer.Settings.rpc(kind)
         settings.secret = isSecured ? BenchPeer.randomSecret() : nil
@@ -53,7 +58,9 @@ final class RpcCluster {
             let child = try ChildProcess.spawnSelf(arguments + settings.seeds.flatMap { ["--seed", $0] }, environment: environment)
             children.append(child)
             let address = try child.readLine()
-            if settings.seeds.isEmpty { settings.seeds = [address] }
+            if settings.seeds.isEmpty {
+                settings.seeds = [address]
+            }
         }
         return children
     }
@@ -69,7 +76,9 @@ final class RpcCluster {
             let key = Workload.key(number)
             number += 1
             try await cache.set(key, value)
-            if try await !cache.explain(key).isOwnedHere { keys.append(key) }
+            if try await !cache.explain(key).isOwnedHere {
+                keys.append(key)
+            }
         }
     }
 
@@ -81,6 +90,8 @@ final class RpcCluster {
     func stop() async {
         running.cancel()
         _ = try? await running.value
-        for child in children { child.stop() }
+        for child in children {
+            child.stop()
+        }
     }
 }

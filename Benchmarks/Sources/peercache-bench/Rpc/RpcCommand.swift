@@ -23,9 +23,13 @@ struct RpcCommand: AsyncParsableCommand {
             answering is the CPU time per operation of the processes that own the keys. It is the metric least affected by other load. \
             With one caller, the other metrics mostly reflect the scheduler, so compare them with --pin, which binds the processes of \
             all systems to the same cores.
-            """)
+            """
+    )
 
-    enum Security: String, CaseIterable, ExpressibleByArgument { case sharedSecret, insecure }
+    enum Security: String, CaseIterable, ExpressibleByArgument {
+        case sharedSecret
+        case insecure
+    }
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -48,7 +52,8 @@ struct RpcCommand: AsyncParsableCommand {
     func validate() throws {
         guard rounds >= 1, seconds > 0, loops >= 1, keys >= 1, others >= 1, valueBytes >= 0 else {
             throw ValidationError(
-                "--rounds, --seconds, --loops, --others and --keys must be positive, and --value-bytes must not be negative")
+                "--rounds, --seconds, --loops, --others and --keys must be positive, and --value-bytes must not be negative"
+            )
         }
         _ = try (positiveNumbers(callers, "--callers"), chosenOperations, chosenExecutors, chosenSystems)
     }
@@ -56,27 +61,46 @@ struct RpcCommand: AsyncParsableCommand {
     private var chosenOperations: [RpcLoad.Operation] {
         get throws { try list(operations, "--operations", RpcLoad.Operation.init) }
     }
+
     private var chosenExecutors: [RpcLoad.Executor] {
         get throws { try list(executor, "--executor", RpcLoad.Executor.init) }
     }
 
-    private enum System: String { case floor, redis, valkey, memcached, groupcache }
+    private enum System: String {
+        case floor
+        case redis
+        case valkey
+        case memcached
+        case groupcache
+    }
+
     private var chosenSystems: [System] { get throws { against == "none" ? [] : try list(against, "--against", System.init) } }
 
     private func start(_ system: System) throws -> (any Baseline)? {
         switch system {
-        case .floor: try RpcProgram(.floor, keys: keys, valueBytes: valueBytes)
-        case .redis: try RedisRun(keys: keys, valueBytes: valueBytes)
-        case .valkey: try RedisRun(.valkey, keys: keys, valueBytes: valueBytes)
-        case .memcached: try RpcProgram(.memcached, keys: keys, valueBytes: valueBytes)
-        case .groupcache: try RpcProgram(.groupcache, keys: keys, valueBytes: valueBytes)
+        case .floor:
+            try RpcProgram(.floor, keys: keys, valueBytes: valueBytes)
+        case .redis:
+            try RedisRun(keys: keys, valueBytes: valueBytes)
+        case .valkey:
+            try RedisRun(.valkey, keys: keys, valueBytes: valueBytes)
+        case .memcached:
+            try RpcProgram(.memcached, keys: keys, valueBytes: valueBytes)
+        case .groupcache:
+            try RpcProgram(.groupcache, keys: keys, valueBytes: valueBytes)
         }
     }
 
     func run() async throws {
-        if let pin { try ChildProcess.pin(to: pin) }
+        if let pin {
+            try ChildProcess.pin(to: pin)
+        }
         let systems = try chosenSystems.compactMap(start)
-        defer { for system in systems { system.stop() } }
+        defer {
+            for system in systems {
+                system.stop()
+            }
+        }
         let waiting =
             try strict && systems.contains { $0.name(of: .set, callers: 1) == "redis SET" }
             ? RedisWait(keys: keys, valueBytes: valueBytes) : nil
@@ -84,8 +108,12 @@ struct RpcCommand: AsyncParsableCommand {
         Machine.write(peers: systems.isEmpty ? [:] : BaselineProgram.versions, asJSON: json)
 
         let cluster = try RpcCluster(
-            others: strict ? max(2, others) : others, loops: loops, group: nioExecutor ? installNIOExecutor() : nil,
-            isSecured: security == .sharedSecret, kind: strict ? .strict : .fast)
+            others: strict ? max(2, others) : others,
+            loops: loops,
+            group: nioExecutor ? installNIOExecutor() : nil,
+            isSecured: security == .sharedSecret,
+            kind: strict ? .strict : .fast
+        )
         var measurements = Measurements()
         do {
             let value = ByteBuffer(repeating: 0x78, count: valueBytes)
@@ -116,7 +144,12 @@ struct RpcCommand: AsyncParsableCommand {
 
     /// Runs one round of each operation against every system.
     private func measure(
-        round: Int, callers: Int, _ load: RpcLoad, _ systems: [any Baseline], _ waiting: RedisWait?, into measurements: inout Measurements
+        round: Int,
+        callers: Int,
+        _ load: RpcLoad,
+        _ systems: [any Baseline],
+        _ waiting: RedisWait?,
+        into measurements: inout Measurements
     ) async throws {
         for operation in try chosenOperations {
             var baseline: [BaselineResult] = []
@@ -132,7 +165,9 @@ struct RpcCommand: AsyncParsableCommand {
             for executor in try chosenExecutors {
                 let own = try await load.run(operation, callers: callers, on: executor, round: round)
                 measurements.add("rpc.\(operation).\(callers).\(executor)", own, against: baseline)
-                if operation == .remove { try await load.fill() }
+                if operation == .remove {
+                    try await load.fill()
+                }
             }
         }
     }

@@ -5,8 +5,16 @@ import PeerCache
 
 /// A load generator whose concurrent callers repeat one operation on random keys for a fixed time.
 struct RpcLoad: Sendable {
-    enum Operation: String, CaseIterable, ExpressibleByArgument, Codable { case get, set, remove }
-    enum Executor: String, CaseIterable, ExpressibleByArgument { case global, eventLoop }
+    enum Operation: String, CaseIterable, ExpressibleByArgument, Codable {
+        case get
+        case set
+        case remove
+    }
+
+    enum Executor: String, CaseIterable, ExpressibleByArgument {
+        case global
+        case eventLoop
+    }
 
     let cache: Cache<String, ByteBuffer>
     let keys: [String]
@@ -24,30 +32,40 @@ struct RpcLoad: Sendable {
     }
 
     func timed(_ operation: Operation, callers: Int, on executor: Executor = .global, round: Int) async throws -> TimedLatencies {
-        let cache = cache, value = value
+        let cache = cache
+        let value = value
         switch operation {
         case .get:
             return try await repeated(callers: callers, on: executor, round: round) { keys in
-                guard try await cache.get(keys.next()) != nil else { throw ValidationError("a preloaded key was not found") }
+                guard try await cache.get(keys.next()) != nil else {
+                    throw ValidationError("a preloaded key was not found")
+                }
             }
-        case .set: return try await repeated(callers: callers, on: executor, round: round) { try await cache.set($0.next(), value) }
-        case .remove: return try await repeated(callers: callers, on: executor, round: round) { try await cache.remove($0.next()) }
+        case .set:
+            return try await repeated(callers: callers, on: executor, round: round) { try await cache.set($0.next(), value) }
+        case .remove:
+            return try await repeated(callers: callers, on: executor, round: round) { try await cache.remove($0.next()) }
         }
     }
 
     /// Repeats `operation` in each caller. The clock is read only once per operation, because each operation starts when the previous
     /// operation ends.
     func repeated(
-        callers: Int, on executor: Executor = .global, round: Int, _ operation: @escaping @Sendable (inout KeyPicker) async throws -> Void
+        callers: Int,
+        on executor: Executor = .global,
+        round: Int,
+        _ operation: @escaping @Sendable (inout KeyPicker) async throws -> Void
     ) async throws -> TimedLatencies {
         let executors: [EventLoopTaskExecutor?] = executor == .global ? [nil] : eventLoops.map { EventLoopTaskExecutor($0) }
-        let start = DispatchTime.now().uptimeNanoseconds, end = start + UInt64(seconds * 1e9)
+        let start = DispatchTime.now().uptimeNanoseconds
+        let end = start + UInt64(seconds * 1e9)
         var all = Latencies()
         try await withThrowingTaskGroup(of: Latencies.self) { group in
             for caller in 0..<callers {
                 let picker = KeyPicker(keys: keys, seed: UInt64(round * 1000 + caller + 1))
                 group.addTask(executorPreference: executors[caller % executors.count]) {
-                    var latencies = Latencies(), picker = picker
+                    var latencies = Latencies()
+                    var picker = picker
                     var before = DispatchTime.now().uptimeNanoseconds
                     while before < end {
                         try await operation(&picker)
@@ -58,13 +76,17 @@ struct RpcLoad: Sendable {
                     return latencies
                 }
             }
-            for try await latencies in group { all.add(latencies) }
+            for try await latencies in group {
+                all.add(latencies)
+            }
         }
         return TimedLatencies(latencies: all, seconds: Double(DispatchTime.now().uptimeNanoseconds - start) / 1e9)
     }
 
     /// Stores all keys. Call this after removals so that the next gets find their keys.
-    func fill() async throws { try await cache.fill(keys, value) }
+    func fill() async throws {
+        try await cache.fill(keys, value)
+    }
 }
 
 /// Picks random keys for one caller.

@@ -23,15 +23,25 @@ struct RpcPeerCommand: AsyncParsableCommand {
         settings.secret = ProcessInfo.processInfo.environment[BenchPeer.secretVariable]
         let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let peer = try BenchPeer(settings, on: group)
-        if kind == .copies { for variant in CopiesVariant.all { _ = variant.cache(of: peer) } }
-        if kind == .limits { _ = LimitsCommand.limiter(of: peer.peer) }
+        if kind == .copies {
+            for variant in CopiesVariant.all {
+                _ = variant.cache(of: peer)
+            }
+        }
+        if kind == .limits {
+            _ = LimitsCommand.limiter(of: peer.peer)
+        }
         let running = Task { try await peer.peer.run() }
-        while peer.peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
+        while peer.peer.address == nil {
+            try await Task.sleep(for: .milliseconds(5))
+        }
         printLine(peer.peer.address ?? "")
         if kind == .redis {
             let port = try RedisPort(peer.peer, port: 0, databases: ["redis"])
             Task { try await port.run() }
-            while port.address == nil { try await Task.sleep(for: .milliseconds(5)) }
+            while port.address == nil {
+                try await Task.sleep(for: .milliseconds(5))
+            }
             printLine(port.address?.split(separator: ":").last.map(String.init) ?? "")
         }
         for await line in orders {
@@ -42,7 +52,9 @@ struct RpcPeerCommand: AsyncParsableCommand {
     }
 
     /// Writes a line without using `print`. Flushing the C streams would block while another thread is reading standard input.
-    private func printLine(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+    private func printLine(_ line: String) {
+        FileHandle.standardOutput.write(Data((line + "\n").utf8))
+    }
 }
 
 /// Asks a child peer to generate load on the cluster that it belongs to. The child replies with ``TimedLatencies``.
@@ -56,8 +68,12 @@ struct RpcLoadRequest: Codable {
 
     func load(_ peer: BenchPeer) -> RpcLoad {
         RpcLoad(
-            cache: peer.cache, keys: (0..<keys).map(Workload.key), eventLoops: [], value: ByteBuffer(repeating: 0x78, count: valueBytes),
-            seconds: seconds)
+            cache: peer.cache,
+            keys: (0..<keys).map(Workload.key),
+            eventLoops: [],
+            value: ByteBuffer(repeating: 0x78, count: valueBytes),
+            seconds: seconds
+        )
     }
 }
 
@@ -68,14 +84,22 @@ enum RpcKind: String, ExpressibleByArgument {
     /// - `copies` registers the `fast` cache and a cache for each ``CopiesVariant``.
     /// - `redis` adds a cache for Redis clients.
     /// - `limits` adds a rate limiter.
-    case fast, strict, copies, redis, limits
+    case fast
+    case strict
+    case copies
+    case redis
+    case limits
 }
 
 extension BenchPeer.Settings {
     static func rpc(_ kind: RpcKind) -> BenchPeer.Settings {
         var settings = BenchPeer.Settings()
-        if [.strict, .copies].contains(kind) { settings.minimumPeers = 2 }
-        if kind == .strict { settings.options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) }
+        if [.strict, .copies].contains(kind) {
+            settings.minimumPeers = 2
+        }
+        if kind == .strict {
+            settings.options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2)
+        }
         return settings
     }
 }

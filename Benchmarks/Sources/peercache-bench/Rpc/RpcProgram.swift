@@ -5,7 +5,11 @@ import Foundation
 /// - The Go program in `Benchmarks/Peers/rpc` calls a memcached server, or calls two groupcache peers over HTTP.
 /// - The C program in `Benchmarks/Peers/floor` is the baseline. It does nothing but exchange bytes between two processes.
 final class RpcProgram: Baseline {
-    enum System: String { case memcached, groupcache, floor }
+    enum System: String {
+        case memcached
+        case groupcache
+        case floor
+    }
 
     private let system: System
     private let callers: ChildProcess
@@ -45,11 +49,16 @@ final class RpcProgram: Baseline {
 
     func name(of operation: RpcLoad.Operation, callers: Int) -> String? {
         switch (system, operation) {
-        case (.memcached, .remove): "memcached delete"
-        case (.memcached, _): "memcached \(operation)"
-        case (.groupcache, .get): "groupcache Get"
-        case (.floor, .get) where callers == 1: "floor"
-        case (.groupcache, _), (.floor, _): nil
+        case (.memcached, .remove):
+            "memcached delete"
+        case (.memcached, _):
+            "memcached \(operation)"
+        case (.groupcache, .get):
+            "groupcache Get"
+        case (.floor, .get) where callers == 1:
+            "floor"
+        case (.groupcache, _), (.floor, _):
+            nil
         }
     }
 
@@ -66,7 +75,9 @@ final class RpcProgram: Baseline {
 
     func stop() {
         callers.stop()
-        for peer in peers { peer.stop() }
+        for peer in peers {
+            peer.stop()
+        }
         server?.stop()
     }
 }

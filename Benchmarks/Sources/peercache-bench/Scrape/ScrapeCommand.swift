@@ -10,7 +10,8 @@ struct ScrapeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "scrape",
         abstract: "Measures the latency and process CPU time of a request for /metrics and for the admin page.",
-        discussion: "All peers are in this process. Their idle CPU usage is measured first and subtracted.")
+        discussion: "All peers are in this process. Their idle CPU usage is measured first and subtracted."
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of peers in the cluster.") var peers = 50
@@ -19,7 +20,11 @@ struct ScrapeCommand: AsyncParsableCommand {
 
     func run() async throws {
         var running: [Task<Void, any Error>] = []
-        defer { for task in running { task.cancel() } }
+        defer {
+            for task in running {
+                task.cancel()
+            }
+        }
         var first: CachePeer?
         for _ in 0..<peers {
             var configuration = CachePeerConfiguration(cluster: "bench")
@@ -28,18 +33,26 @@ struct ScrapeCommand: AsyncParsableCommand {
             configuration.memory = first == nil ? .megabytes(64) : .megabytes(2)
             configuration.leaveGrace = .zero
             configuration.logger.logLevel = .critical
-            if first == nil { configuration.admin = .init(port: 0) }
+            if first == nil {
+                configuration.admin = .init(port: 0)
+            }
             let peer = try CachePeer(configuration: configuration)
             running.append(Task { try await peer.run() })
-            while peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
+            while peer.address == nil {
+                try await Task.sleep(for: .milliseconds(5))
+            }
             first = first ?? peer
         }
         guard let first, let port = first.adminAddress?.split(separator: ":").last.flatMap({ Int($0) }) else { return }
         for number in 0..<caches {
             let cache = first.cache("cache-\(number)", key: Int.self, value: String.self, options: .init(copies: 1))
-            for key in 0..<20 { try? await cache.set(key, "value") }
+            for key in 0..<20 {
+                try? await cache.set(key, "value")
+            }
         }
-        while first.snapshot().memberCount < peers || !first.readiness.isReady { try await Task.sleep(for: .milliseconds(100)) }
+        while first.snapshot().memberCount < peers || !first.readiness.isReady {
+            try await Task.sleep(for: .milliseconds(100))
+        }
         try await Task.sleep(for: .seconds(3))
 
         var measurements = Measurements()
@@ -53,7 +66,9 @@ struct ScrapeCommand: AsyncParsableCommand {
                     bytes = try await fetch(port, path)
                     measurements.add("scrape.\(path).time", (ContinuousClock.now - start) / .milliseconds(1), "ms")
                     // The admin page queries the other peers at most once per second. Wait, so that each measured request triggers a query.
-                    if path == "/" { try await Task.sleep(for: .milliseconds(1100)) }
+                    if path == "/" {
+                        try await Task.sleep(for: .milliseconds(1100))
+                    }
                 }
             }
             let seconds = (ContinuousClock.now - startedAt) / .seconds(1)
@@ -90,6 +105,9 @@ struct ScrapeCommand: AsyncParsableCommand {
     private final class Counter: ChannelInboundHandler, @unchecked Sendable {
         typealias InboundIn = ByteBuffer
         var bytes = 0
-        func channelRead(context: ChannelHandlerContext, data: NIOAny) { bytes += unwrapInboundIn(data).readableBytes }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            bytes += unwrapInboundIn(data).readableBytes
+        }
     }
 }

@@ -22,7 +22,8 @@ struct ServiceCommand: ParsableCommand {
             all instances are replaced one at a time.
 
             CPU time is the sum over all instances and the Redis server. It excludes the load generator, which shares their cores.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 3
@@ -35,7 +36,8 @@ struct ServiceCommand: ParsableCommand {
     func validate() throws {
         guard rounds >= 1, seconds > 0, instances >= 1, users >= instances, products >= 1, rate >= 1 else {
             throw ValidationError(
-                "--rounds, --seconds, --instances, --products and --rate must be positive, and --users at least --instances")
+                "--rounds, --seconds, --instances, --products and --rate must be positive, and --users at least --instances"
+            )
         }
     }
 
@@ -57,17 +59,28 @@ struct ServiceCommand: ParsableCommand {
     private func measure(usesRedis: Bool) throws -> Figures {
         let deployment = try ShopDeployment(instances: instances, usesRedis: usesRedis)
         defer { deployment.stop() }
-        let load = ShopLoad(ports: deployment.ports, users: users), zipf = Zipf(count: products, skew: 0.9)
-        let mix = mix(zipf), wait = { Thread.sleep(forTimeInterval: seconds) }
+        let load = ShopLoad(ports: deployment.ports, users: users)
+        let zipf = Zipf(count: products, skew: 0.9)
+        let mix = mix(zipf)
+        let wait = { Thread.sleep(forTimeInterval: seconds) }
         _ = try load.run(everyProduct(), during: nil)
         _ = try load.run(reads(zipf), during: wait)
 
-        func phase(_ name: String, _ requests: @escaping ShopLoad.Requests, rate: Double? = nil, _ body: @escaping () throws -> Void) throws
+        func phase(
+            _ name: String,
+            _ requests: @escaping ShopLoad.Requests,
+            rate: Double? = nil,
+            _ body: @escaping () throws -> Void
+        ) throws
             -> Figures
         {
-            let before = try settledUsage(of: deployment), (result, failures) = try load.run(requests, rate: rate, during: body)
-            guard result.operations > 0 else { throw ValidationError("no request succeeded in the phase `\(name)`") }
-            let after = try settledUsage(of: deployment), count = Double(result.operations)
+            let before = try settledUsage(of: deployment)
+            let (result, failures) = try load.run(requests, rate: rate, during: body)
+            guard result.operations > 0 else {
+                throw ValidationError("no request succeeded in the phase `\(name)`")
+            }
+            let after = try settledUsage(of: deployment)
+            let count = Double(result.operations)
             return [
                 ("\(name).throughput", result.throughput, "1/s"), ("\(name).p50", result.p50 / 1000, "ms"),
                 ("\(name).p99", result.p99 / 1000, "ms"),
@@ -92,11 +105,16 @@ struct ServiceCommand: ParsableCommand {
     private func mix(_ zipf: Zipf) -> ShopLoad.Requests {
         { [products] random in
             switch Int.random(in: 0..<100, using: &random) {
-            case 0..<60: "GET /products/\(zipf.rank(using: &random))"
-            case 60..<80: "GET /lists/" + (0..<10).map { _ in "\(zipf.rank(using: &random))" }.joined(separator: ",")
-            case 80..<95: "GET /carts/\(Int.random(in: 0..<1000, using: &random))"
-            case 95..<99: "PUT /carts/\(Int.random(in: 0..<1000, using: &random))"
-            default: "PUT /products/\(Int.random(in: 0..<products, using: &random))"
+            case 0..<60:
+                "GET /products/\(zipf.rank(using: &random))"
+            case 60..<80:
+                "GET /lists/" + (0..<10).map { _ in "\(zipf.rank(using: &random))" }.joined(separator: ",")
+            case 80..<95:
+                "GET /carts/\(Int.random(in: 0..<1000, using: &random))"
+            case 95..<99:
+                "PUT /carts/\(Int.random(in: 0..<1000, using: &random))"
+            default:
+                "PUT /products/\(Int.random(in: 0..<products, using: &random))"
             }
         }
     }
@@ -107,13 +125,17 @@ struct ServiceCommand: ParsableCommand {
     /// Returns requests that change one product for every 260 that they read, like ``mix(_:)``. The result includes those changes.
     private func reads(_ zipf: Zipf) -> ShopLoad.Requests {
         { [products] random in
-            if Int.random(in: 0..<36, using: &random) >= 26 { return "PUT /products/\(Int.random(in: 0..<products, using: &random))" }
+            if Int.random(in: 0..<36, using: &random) >= 26 {
+                return "PUT /products/\(Int.random(in: 0..<products, using: &random))"
+            }
             return "GET /totals/" + (0..<100).map { _ in "\(zipf.rank(using: &random))" }.joined(separator: ",")
         }
     }
 
     private func everyProduct() -> ShopLoad.Requests {
-        final class Counter: Sendable { let next = Atomic(0) }
+        final class Counter: Sendable {
+            let next = Atomic(0)
+        }
         let counter = Counter()
         return { [products] _ in
             let id = counter.next.add(1, ordering: .relaxed).oldValue

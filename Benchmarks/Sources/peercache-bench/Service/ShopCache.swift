@@ -7,16 +7,22 @@ import Synchronization
 struct ShopProduct: Codable, Sendable {
     struct Review: Codable, Sendable {
         var stars: Int
-        var title, text: String
+        var title: String
+        var text: String
     }
 
-    var id, cents: Int
-    var name, summary: String
+    var id: Int
+    var cents: Int
+    var name: String
+    var summary: String
     var labels: [String]
     var reviews: [Review]
 
     init(id: Int) {
-        (self.id, cents, name, summary) = (id, 100 + id % 9_900, "Product \(id)", String(repeating: "Describes the item. ", count: 12))
+        self.id = id
+        cents = 100 + id % 9_900
+        name = "Product \(id)"
+        summary = String(repeating: "Describes the item. ", count: 12)
         labels = (0..<6).map { "label-\((id + $0) % 50)" }
         reviews = (0..<6).map { Review(stars: 1 + (id + $0) % 5, title: "Review \($0)", text: String(repeating: "Good value. ", count: 8)) }
     }
@@ -37,7 +43,9 @@ final class ShopDatabase: Sendable {
         return ShopProduct(id: id)
     }
 
-    func update(_: Int) async throws { try await Task.sleep(for: .milliseconds(2)) }
+    func update(_: Int) async throws {
+        try await Task.sleep(for: .milliseconds(2))
+    }
 }
 
 /// The cache of the benchmark's shop. It is the only part of the shop that differs between the two systems.
@@ -64,30 +72,47 @@ struct EmbeddedShopCache: ShopCache {
         carts = peer.cache("carts", key: Int.self, value: ShopCart.self, options: .init(ttl: ttl, copies: 3, ackedBy: 2, nearFor: .zero))
     }
 
-    func product(_ id: Int) async throws -> ShopProduct? { try await products.get(id) }
+    func product(_ id: Int) async throws -> ShopProduct? {
+        try await products.get(id)
+    }
 
     func products(_ ids: [Int]) async throws -> [ShopProduct] {
         let found = try await products.getMany(ids)
         return ids.compactMap { found[$0] }
     }
 
-    func invalidate(_ id: Int) async { await products.invalidate(id) }
-    func cart(_ id: Int) async throws -> ShopCart? { try await carts.get(id) }
-    func setCart(_ id: Int, _ cart: ShopCart) async throws { try await carts.set(id, cart) }
+    func invalidate(_ id: Int) async {
+        await products.invalidate(id)
+    }
+
+    func cart(_ id: Int) async throws -> ShopCart? {
+        try await carts.get(id)
+    }
+
+    func setCart(_ id: Int, _ cart: ShopCart) async throws {
+        try await carts.set(id, cart)
+    }
 }
 
 /// The usual cache-aside pattern on one Redis server, with the same JSON codec.
 struct RedisShopCache: ShopCache {
     let redis: RedisClient
     let database: ShopDatabase
-    let productCodec = ValueCodec<ShopProduct>.json, cartCodec = ValueCodec<ShopCart>.json
+    let productCodec = ValueCodec<ShopProduct>.json
+    let cartCodec = ValueCodec<ShopCart>.json
 
-    func product(_ id: Int) async throws -> ShopProduct? { try await products([id]).first }
+    func product(_ id: Int) async throws -> ShopProduct? {
+        try await products([id]).first
+    }
 
     func products(_ ids: [Int]) async throws -> [ShopProduct] {
         var products: [ShopProduct] = []
         for (id, bytes) in zip(ids, try await redis.get(ids.map { "product:\($0)" })) {
-            if let bytes { products.append(try productCodec.decode(ByteBuffer(bytes: bytes))) } else { products.append(try await load(id)) }
+            if let bytes {
+                products.append(try productCodec.decode(ByteBuffer(bytes: bytes)))
+            } else {
+                products.append(try await load(id))
+            }
         }
         return products
     }
@@ -98,7 +123,9 @@ struct RedisShopCache: ShopCache {
         return product
     }
 
-    func invalidate(_ id: Int) async throws { try await redis.remove("product:\(id)") }
+    func invalidate(_ id: Int) async throws {
+        try await redis.remove("product:\(id)")
+    }
 
     func cart(_ id: Int) async throws -> ShopCart? {
         try await redis.get(["cart:\(id)"])[0].map { try cartCodec.decode(ByteBuffer(bytes: $0)) }

@@ -11,9 +11,13 @@ final class ShopDeployment {
     }
 
     /// The HTTP port of each instance. The load generator reads it before every request, as a load balancer would.
-    final class Ports: Sendable { let all = Mutex<[Int]>([]) }
+    final class Ports: Sendable {
+        let all = Mutex<[Int]>([])
+    }
 
-    private final class Report: Sendable { let latest = Mutex((isReady: false, usage: Usage())) }
+    private final class Report: Sendable {
+        let latest = Mutex((isReady: false, usage: Usage()))
+    }
 
     private struct Instance {
         let process: ChildProcess
@@ -29,12 +33,16 @@ final class ShopDeployment {
 
     init(instances count: Int, usesRedis: Bool) throws {
         redis = usesRedis ? try ServerProcess.redis() : nil
-        for _ in 0..<count { instances.append(try startInstance()) }
+        for _ in 0..<count {
+            instances.append(try startInstance())
+        }
         ports.all.withLock { [instances] in $0 = instances.map(\.port) }
     }
 
     func stop() {
-        for instance in instances { instance.process.kill() }
+        for instance in instances {
+            instance.process.kill()
+        }
         redis?.stop()
     }
 
@@ -52,7 +60,8 @@ final class ShopDeployment {
     /// Replaces one instance at a time. A new instance takes over the requests when it is ready, and the old one then gets SIGTERM.
     func replaceAll(pause: Double) throws {
         for index in instances.indices {
-            let old = instances[index], new = try startInstance()
+            let old = instances[index]
+            let new = try startInstance()
             instances[index] = new
             ports.all.withLock { [port = new.port] in $0[index] = port }
             Thread.sleep(forTimeInterval: pause)
@@ -64,9 +73,13 @@ final class ShopDeployment {
     /// Starts an instance and waits until it is ready.
     private func startInstance() throws -> Instance {
         let options = redis.map { ["--redis", "\($0.port)"] } ?? instances.flatMap { ["--seed", $0.address] }
-        let process = try ChildProcess.spawnSelf(["shop-instance"] + options), report = Report()
-        let line = try process.readLine(), words = line.split(separator: " ")
-        guard words.count == 3, let port = Int(words[1]) else { throw ValidationError("an instance of the shop failed to start: \(line)") }
+        let process = try ChildProcess.spawnSelf(["shop-instance"] + options)
+        let report = Report()
+        let line = try process.readLine()
+        let words = line.split(separator: " ")
+        guard words.count == 3, let port = Int(words[1]) else {
+            throw ValidationError("an instance of the shop failed to start: \(line)")
+        }
         reports.append(report)
         process.forEachLine { line in
             let words = line.split(separator: " ")
@@ -75,7 +88,9 @@ final class ShopDeployment {
         }
         let deadline = Clock.nanoseconds + 60_000_000_000
         while !report.latest.withLock({ $0.isReady }) {
-            guard Clock.nanoseconds < deadline else { throw ValidationError("an instance of the shop was not ready within 60 s") }
+            guard Clock.nanoseconds < deadline else {
+                throw ValidationError("an instance of the shop was not ready within 60 s")
+            }
             Thread.sleep(forTimeInterval: 0.02)
         }
         return Instance(process: process, port: port, address: String(words[2]), report: report)

@@ -21,9 +21,12 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         ChildProcess.endWithStandardInput()
         var logger = Logger(label: "shop")
         logger.logLevel = .error
-        let database = ShopDatabase(), peer = redis == nil ? try makePeer(logger) : nil
+        let database = ShopDatabase()
+        let peer = redis == nil ? try makePeer(logger) : nil
         let cache: any ShopCache =
-            if let peer { EmbeddedShopCache(peer, database) } else {
+            if let peer {
+                EmbeddedShopCache(peer, database)
+            } else {
                 RedisShopCache(redis: try await RedisClient(port: redis ?? 0), database: database)
             }
         @Sendable func printState(isReady: Bool) {
@@ -32,13 +35,19 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         }
         let (ports, listening) = AsyncStream.makeStream(of: Int.self)
         let app = Application(
-            router: Self.routes(cache, database), configuration: .init(address: .hostname("127.0.0.1", port: 0)),
-            services: peer.map { [$0] } ?? [], onServerRunning: { listening.yield($0.localAddress?.port ?? 0) }, logger: logger)
+            router: Self.routes(cache, database),
+            configuration: .init(address: .hostname("127.0.0.1", port: 0)),
+            services: peer.map { [$0] } ?? [],
+            onServerRunning: { listening.yield($0.localAddress?.port ?? 0) },
+            logger: logger
+        )
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await app.runService(gracefulShutdownSignals: [.sigterm]) }
             group.addTask {
                 guard let port = await ports.first(where: { _ in true }) else { return }
-                while let peer, peer.address == nil { try await Task.sleep(for: .milliseconds(5)) }
+                while let peer, peer.address == nil {
+                    try await Task.sleep(for: .milliseconds(5))
+                }
                 Self.printLine("listens \(port) \(peer?.address ?? "none")")
                 var isReady = false
                 while true {
@@ -69,7 +78,9 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         }
         let router = Router()
         router.get("products/:id") { _, context -> String in
-            guard let product = try await cache.product(context.parameters.require("id", as: Int.self)) else { throw HTTPError(.notFound) }
+            guard let product = try await cache.product(context.parameters.require("id", as: Int.self)) else {
+                throw HTTPError(.notFound)
+            }
             let reviews = product.reviews.map { "<li>\($0.stars) stars, \($0.title): \($0.text)</li>" }.joined()
             return "<h1>\(product.name)</h1><p>\(product.summary)</p><p>\(product.cents)</p><ul>\(reviews)</ul>"
         }
@@ -93,11 +104,15 @@ struct ShopInstanceCommand: AsyncParsableCommand {
         // Reads the products one by one, so that the cost of HTTP is spread over many cache reads.
         router.get("totals/:ids") { _, context -> String in
             var cents = 0
-            for id in try ids(context) { cents += try await cache.product(id)?.cents ?? 0 }
+            for id in try ids(context) {
+                cents += try await cache.product(id)?.cents ?? 0
+            }
             return "\(cents)"
         }
         return router
     }
 
-    private static func printLine(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+    private static func printLine(_ line: String) {
+        FileHandle.standardOutput.write(Data((line + "\n").utf8))
+    }
 }

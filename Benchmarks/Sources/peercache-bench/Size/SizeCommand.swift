@@ -20,7 +20,8 @@ struct SizeCommand: AsyncParsableCommand {
             placement: milliseconds to compute the placement with two copies.
 
             To measure gossip with up to 1,000 members, use the gossip command.
-            """)
+            """
+    )
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Number of rounds. Results are medians.") var rounds = 5
@@ -35,8 +36,12 @@ struct SizeCommand: AsyncParsableCommand {
         guard rounds >= 1, seconds > 0, callers >= 1, keys >= 1, idleSeconds > 0 else {
             throw ValidationError("all numbers must be positive")
         }
-        guard try positiveNumbers(peers, "--peers").max() ?? 0 <= 64 else { throw ValidationError("--peers must be at most 64") }
-        guard try positiveNumbers(placed, "--placed").max() ?? 0 <= 65_535 else { throw ValidationError("--placed must be at most 65535") }
+        guard try positiveNumbers(peers, "--peers").max() ?? 0 <= 64 else {
+            throw ValidationError("--peers must be at most 64")
+        }
+        guard try positiveNumbers(placed, "--placed").max() ?? 0 <= 65_535 else {
+            throw ValidationError("--placed must be at most 65535")
+        }
     }
 
     func run() async throws {
@@ -51,14 +56,18 @@ struct SizeCommand: AsyncParsableCommand {
             let cluster = try await LocalCluster(peers: count, loops: 1, settings)
             do {
                 try await gets(count, cluster, into: &measurements)
-                if count == sizes.max() { try await sent(count, into: &measurements) }
+                if count == sizes.max() {
+                    try await sent(count, into: &measurements)
+                }
             } catch {
                 await cluster.stop()
                 throw error
             }
             await cluster.stop()
         }
-        if let count = sizes.max() { try await idle(count, into: &measurements) }
+        if let count = sizes.max() {
+            try await idle(count, into: &measurements)
+        }
         for count in try positiveNumbers(placed, "--placed") {
             try PlacementSubject.build(members: count, copies: 2, seed: 0)  // Warm up, because the first run touches new memory.
             for round in 1...rounds {
@@ -73,8 +82,13 @@ struct SizeCommand: AsyncParsableCommand {
     private func gets(_ count: Int, _ cluster: LocalCluster, into measurements: inout Measurements) async throws {
         let sequence = (0..<UInt32(keys)).shuffled()
         let load = MixedLoad(
-            caches: cluster.peers.map(\.cache), keys: (0..<keys).map(Workload.key), sequence: sequence, readRatio: 1,
-            value: ByteBuffer(repeating: 0x78, count: 100), seed: 1)
+            caches: cluster.peers.map(\.cache),
+            keys: (0..<keys).map(Workload.key),
+            sequence: sequence,
+            readRatio: 1,
+            value: ByteBuffer(repeating: 0x78, count: 100),
+            seed: 1
+        )
         try await load.caches[0].fill(load.keys, load.value)
         for _ in 0..<rounds {
             let result = await load.run(callers: callers, seconds: seconds, printsProgress: false)
@@ -88,7 +102,8 @@ struct SizeCommand: AsyncParsableCommand {
 
     private func sent(_ count: Int, into measurements: inout Measurements) async throws {
         try await Task.sleep(for: .seconds(1))
-        let begin = Clock.nanoseconds, before = peercache_bench_bytes_sent()
+        let begin = Clock.nanoseconds
+        let before = peercache_bench_bytes_sent()
         try await Task.sleep(for: .seconds(idleSeconds))
         let seconds = Double(Clock.nanoseconds - begin) / 1e9
         measurements.add("size.\(count).idle.sent", Double(peercache_bench_bytes_sent() - before) / seconds / Double(count), "B/s")
@@ -101,9 +116,14 @@ struct SizeCommand: AsyncParsableCommand {
         settings.secret = BenchPeer.randomSecret()
         settings.memoryMegabytes = 64
         let children = try RpcCluster.children(count, loops: 1, .fast, &settings)
-        defer { for child in children { child.stop() } }
+        defer {
+            for child in children {
+                child.stop()
+            }
+        }
         try await Task.sleep(for: .seconds(5))  // Allow time for the cluster to form.
-        let begin = Clock.nanoseconds, before = try cpuNanoseconds(children)
+        let begin = Clock.nanoseconds
+        let before = try cpuNanoseconds(children)
         try await Task.sleep(for: .seconds(idleSeconds))
         let elapsed = Double(Clock.nanoseconds - begin)
         measurements.add("size.\(count).idle.cpu", 100 * Double(try cpuNanoseconds(children) - before) / elapsed / Double(count), "%")

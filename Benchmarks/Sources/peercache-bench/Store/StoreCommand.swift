@@ -13,16 +13,24 @@ struct StoreCommand: AsyncParsableCommand {
             Every get is a hit and copies the value out (Caffeine returns a reference instead). Every set writes an absent key to a \
             cache that fits a quarter of the keys, so each set evicts an entry. groupcache has no set. The hostile operation reads 1,024 \
             keys whose unseeded hashes share their first 16 bits, compared with as many ordinary keys.
-            """)
+            """
+    )
 
     @OptionGroup var options: ComparisonOptions
     @Option(help: "Eviction policies, separated by commas.") var policies = StoreSubject.Policy.lru.rawValue
     @Option(help: "Operations, separated by commas: get, set, hostile.") var operations = "get,set,hostile"
     @Option(help: "Number of keys that sets cycle through.") var setKeys = 1_000_000
 
-    func validate() throws { _ = try (chosenPolicies, chosenOperations) }
+    func validate() throws {
+        _ = try (chosenPolicies, chosenOperations)
+    }
 
-    private enum Operation: String { case get, set, hostile }
+    private enum Operation: String {
+        case get
+        case set
+        case hostile
+    }
+
     private var chosenOperations: [Operation] {
         get throws {
             try operations.split(separator: ",").map {
@@ -33,16 +41,23 @@ struct StoreCommand: AsyncParsableCommand {
             }
         }
     }
+
     private var chosenPolicies: [StoreSubject.Policy] { get throws { try StoreSubject.Policy.list(policies) } }
 
     func run() async throws {
         options.printMachine()
         var comparison = Comparison(options)
         if try chosenOperations.contains(.get) {
-            for keyCount in try options.keyCounts { try await get(keyCount, &comparison) }
+            for keyCount in try options.keyCounts {
+                try await get(keyCount, &comparison)
+            }
         }
-        if try chosenOperations.contains(.set) { try await set(&comparison) }
-        if try chosenOperations.contains(.hostile) { try await hostile(&comparison) }
+        if try chosenOperations.contains(.set) {
+            try await set(&comparison)
+        }
+        if try chosenOperations.contains(.hostile) {
+            try await hostile(&comparison)
+        }
         comparison.report(asJSON: options.json)
     }
 
@@ -55,11 +70,16 @@ struct StoreCommand: AsyncParsableCommand {
         for policy in try chosenPolicies {
             let ordinary = try StoreRun(policy, limit: 64 << 20, workload, valueBytes: options.valueBytes)
             let hostile = try StoreRun(policy, limit: 64 << 20, workload, valueBytes: options.valueBytes, keys: colliding)
-            for run in [ordinary, hostile] { try run.fill() }
+            for run in [ordinary, hostile] {
+                try run.fill()
+            }
             for _ in 1...options.rounds {
                 try await comparison.pair(
-                    "store.get.\(policy.rawValue).hostile", seconds: options.seconds, subject: { hostile.get(work: $0) },
-                    peer: ("ordinary", { ordinary.get(work: $0) }))
+                    "store.get.\(policy.rawValue).hostile",
+                    seconds: options.seconds,
+                    subject: { hostile.get(work: $0) },
+                    peer: ("ordinary", { ordinary.get(work: $0) })
+                )
             }
         }
     }
@@ -69,7 +89,9 @@ struct StoreCommand: AsyncParsableCommand {
         var number = 0
         while keys.count < count {
             let key = Array(Workload.key(number).utf8)
-            if StoreSubject.unseededHash(key) >> 48 == 0 { keys.append(key) }
+            if StoreSubject.unseededHash(key) >> 48 == 0 {
+                keys.append(key)
+            }
             number += 1
         }
         return keys
@@ -79,9 +101,15 @@ struct StoreCommand: AsyncParsableCommand {
         let workload = try options.workload(keyCount: keyCount)
         let limit = max(64 << 20, keyCount * (Workload.keyBytes + options.valueBytes + 256) * 2)
         let runs = try chosenPolicies.map { try StoreRun($0, limit: limit, workload, valueBytes: options.valueBytes) }
-        for run in runs { try run.fill() }
+        for run in runs {
+            try run.fill()
+        }
         let programs = try options.start(BaselineProgram.System.allCases, workload, capacity: keyCount + keyCount / 20)
-        defer { for program in programs { program.stop() } }
+        defer {
+            for program in programs {
+                program.stop()
+            }
+        }
         try await runRounds("store.get", keyCount, runs, programs.map { ($0, "get") }, &comparison) { $0.get(work: $1) }
     }
 
@@ -91,17 +119,33 @@ struct StoreCommand: AsyncParsableCommand {
         let capacity = setKeys / 4
         let runs = try chosenPolicies.map {
             try StoreRun(
-                $0, limit: max(2 << 20, capacity * (Workload.keyBytes + options.valueBytes + 64)), workload, valueBytes: options.valueBytes)
+                $0,
+                limit: max(2 << 20, capacity * (Workload.keyBytes + options.valueBytes + 64)),
+                workload,
+                valueBytes: options.valueBytes
+            )
         }
         let programs = try options.start([.fastcache, .caffeine], workload, capacity: capacity)
-        defer { for program in programs { program.stop() } }
-        for run in runs { try run.fill(mayEvict: true) }
+        defer {
+            for program in programs {
+                program.stop()
+            }
+        }
+        for run in runs {
+            try run.fill(mayEvict: true)
+        }
         try await runRounds("store.set", setKeys, runs, programs.map { ($0, "set") }, &comparison) { $0.set(work: $1) }
-        for run in runs where run.evictions == 0 { throw ValidationError("the sets evicted nothing") }
+        for run in runs where run.evictions == 0 {
+            throw ValidationError("the sets evicted nothing")
+        }
     }
 
     private func runRounds(
-        _ metric: String, _ keyCount: Int, _ runs: [StoreRun], _ others: [(BaselineProgram, String)], _ comparison: inout Comparison,
+        _ metric: String,
+        _ keyCount: Int,
+        _ runs: [StoreRun],
+        _ others: [(BaselineProgram, String)],
+        _ comparison: inout Comparison,
         batch: @escaping @Sendable (StoreRun, Int) -> (operations: Int, misses: Int)
     ) async throws {
         for round in 1...options.rounds {

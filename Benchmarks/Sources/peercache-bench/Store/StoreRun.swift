@@ -24,7 +24,11 @@ final class StoreRun: @unchecked Sendable {
         buffers = workload.threads.map { _ in .allocate(byteCount: max(256, valueBytes), alignment: 128) }
     }
 
-    deinit { for buffer in buffers { buffer.deallocate() } }
+    deinit {
+        for buffer in buffers {
+            buffer.deallocate()
+        }
+    }
 
     var evictions: Int { store.usage.evictions }
 

@@ -39,10 +39,18 @@ extension Measurements {
 
     /// Adds one value. For comparison, it also adds the same statistic from each of the `baselines`.
     mutating func add(
-        _ metric: String, _ value: Double, _ unit: String, against baselines: [BaselineResult], _ statistic: (LoadResult) -> Double
+        _ metric: String,
+        _ value: Double,
+        _ unit: String,
+        against baselines: [BaselineResult],
+        _ statistic: (LoadResult) -> Double
     ) {
-        if baselines.isEmpty { add(metric, value, unit) }
-        for baseline in baselines { add(metric, value, unit, peer: (baseline.name, statistic(baseline.load))) }
+        if baselines.isEmpty {
+            add(metric, value, unit)
+        }
+        for baseline in baselines {
+            add(metric, value, unit, peer: (baseline.name, statistic(baseline.load)))
+        }
     }
 }
 
@@ -54,7 +62,9 @@ func positiveNumbers(_ text: String, _ option: String) throws -> [Int] {
 /// Parses an option's comma-separated list, and throws if an element is invalid.
 func list<Element>(_ text: String, _ option: String, _ element: (String) -> Element?) throws -> [Element] {
     try text.split(separator: ",").map {
-        guard let element = element(String($0)) else { throw ValidationError("\(option): \"\($0)\" is not a valid value") }
+        guard let element = element(String($0)) else {
+            throw ValidationError("\(option): \"\($0)\" is not a valid value")
+        }
         return element
     }
 }

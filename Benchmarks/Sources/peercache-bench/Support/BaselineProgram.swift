@@ -5,7 +5,8 @@ import Foundation
 /// the same keys as PeerCache and runs the same operations on request.
 final class BaselineProgram {
     enum System: String, CaseIterable {
-        case groupcache, fastcache
+        case groupcache
+        case fastcache
         case caffeine = "Caffeine"
     }
 
@@ -20,7 +21,8 @@ final class BaselineProgram {
     /// Starts the program and waits until it has filled its cache. Returns nil if the program has not been built.
     /// - Parameter capacity: The cache's capacity in entries.
     init?(_ system: System, _ workload: Workload, valueBytes: Int, capacity: Int) throws {
-        let isJava = system == .caffeine, folder = Self.folder
+        let isJava = system == .caffeine
+        let folder = Self.folder
         guard FileManager.default.fileExists(atPath: folder + (isJava ? "/CaffeinePeer.class" : "/go-peer")) else { return nil }
         let arguments = ["\(workload.keyCount)", "\(valueBytes)", "\(capacity)"] + workload.files
         self.system = system
@@ -43,7 +45,11 @@ final class BaselineProgram {
         try process.send("\(operation) \(threads) \(seconds)")
         let answer = try process.readResponse(Response.self)
         return ThreadResult(
-            nanoseconds: answer.nanoseconds, used: answer.used, operations: answer.operations, misses: answer.misses)
+            nanoseconds: answer.nanoseconds,
+            used: answer.used,
+            operations: answer.operations,
+            misses: answer.misses
+        )
     }
 
     /// Prepends the directory of the Redis and Valkey servers from `Benchmarks/Peers/build` to `PATH`. This process and its children then
@@ -53,9 +59,13 @@ final class BaselineProgram {
     }
 
     /// Returns the name under which the system appears in result tables.
-    func name(of operation: String) -> String { operation == "typed" ? "\(system.rawValue) ProtoSink" : system.rawValue }
+    func name(of operation: String) -> String {
+        operation == "typed" ? "\(system.rawValue) ProtoSink" : system.rawValue
+    }
 
-    func stop() { process.stop() }
+    func stop() {
+        process.stop()
+    }
 
     /// The version of each system, as recorded by the build.
     static var versions: [String: String] {

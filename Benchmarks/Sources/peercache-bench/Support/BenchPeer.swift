@@ -25,13 +25,17 @@ struct BenchPeer {
     }
 
     /// Generates a shared secret for one benchmark run.
-    static func randomSecret() -> String { (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 16) }.joined(separator: "-") }
+    static func randomSecret() -> String {
+        (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 16) }.joined(separator: "-")
+    }
 
     let peer: CachePeer
     let cache: Cache<String, ByteBuffer>
 
     init(
-        _ settings: Settings, on group: any EventLoopGroup, loader: Loader? = nil
+        _ settings: Settings,
+        on group: any EventLoopGroup,
+        loader: Loader? = nil
     ) throws {
         var configuration = CachePeerConfiguration(cluster: settings.cluster)
         configuration.role = settings.role
@@ -45,12 +49,20 @@ struct BenchPeer {
         configuration.logger.logLevel = .error  // Standard output is reserved for the results.
         configuration.minimumPeers = settings.minimumPeers
         // A strict cache on two peers loses its quorum if either peer is lost, so allow the cache to reset.
-        if settings.minimumPeers != nil { configuration.strictResetAfter = .seconds(60) }
+        if settings.minimumPeers != nil {
+            configuration.strictResetAfter = .seconds(60)
+        }
         configuration.admin = Scraping.admin
         peer = try CachePeer(configuration: configuration)
         Scraping.begin(peer)
         cache = peer.cache(
-            settings.cache, key: String.self, value: ByteBuffer.self, codec: .buffer, options: settings.options, loader: loader)
+            settings.cache,
+            key: String.self,
+            value: ByteBuffer.self,
+            codec: .buffer,
+            options: settings.options,
+            loader: loader
+        )
     }
 }
 
@@ -60,7 +72,11 @@ extension Cache<String, ByteBuffer> {
         let workers = 16
         try await withThrowingTaskGroup(of: Void.self) { group in
             for first in 0..<workers {
-                group.addTask { for number in stride(from: first, to: keys.count, by: workers) { try await set(keys[number], value) } }
+                group.addTask {
+                    for number in stride(from: first, to: keys.count, by: workers) {
+                        try await set(keys[number], value)
+                    }
+                }
             }
             try await group.waitForAll()
         }

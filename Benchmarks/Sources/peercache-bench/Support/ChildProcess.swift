@@ -25,7 +25,9 @@ final class ChildProcess {
     func readLine() throws -> String {
         var line = Data()
         while let byte = try output.fileHandleForReading.read(upToCount: 1), !byte.isEmpty {
-            if byte[byte.startIndex] == UInt8(ascii: "\n") { return String(decoding: line, as: UTF8.self) }
+            if byte[byte.startIndex] == UInt8(ascii: "\n") {
+                return String(decoding: line, as: UTF8.self)
+            }
             line.append(byte)
         }
         throw ValidationError("a child process exited before it was ready")
@@ -52,7 +54,9 @@ final class ChildProcess {
     }
 
     /// Blocks until the process has exited.
-    func waitForExit() { process.waitUntilExit() }
+    func waitForExit() {
+        process.waitUntilExit()
+    }
 
     /// Sends SIGKILL and waits for the process to exit.
     func kill() {
@@ -62,7 +66,9 @@ final class ChildProcess {
     }
 
     /// Writes a line to the process's standard input.
-    func send(_ line: String) throws { try input.fileHandleForWriting.write(contentsOf: Data((line + "\n").utf8)) }
+    func send(_ line: String) throws {
+        try input.fileHandleForWriting.write(contentsOf: Data((line + "\n").utf8))
+    }
 
     /// Closes the process's standard input and waits for it to exit.
     func stop() {
@@ -72,7 +78,8 @@ final class ChildProcess {
 
     /// Runs a program, blocks until it exits and returns its output. Returns nil if the program is missing or fails.
     static func output(of program: String, _ arguments: [String]) -> String? {
-        let process = Process(), output = Pipe()
+        let process = Process()
+        let output = Pipe()
         process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
         process.arguments = [program] + arguments
         process.standardInput = FileHandle.nullDevice
@@ -103,7 +110,9 @@ extension ChildProcess {
     static func linesOfStandardInput() -> AsyncStream<String> {
         let (lines, continuation) = AsyncStream.makeStream(of: String.self)
         Thread.detachNewThread {
-            while let line = Swift.readLine() { continuation.yield(line) }
+            while let line = Swift.readLine() {
+                continuation.yield(line)
+            }
             exit(0)
         }
         return lines
@@ -112,7 +121,9 @@ extension ChildProcess {
     /// Re-executes this process under `taskset`, so that all of its threads and children run only on the given cores.
     static func pin(to cores: String) throws {
         let mark = "PEERCACHE_BENCH_PINNED"
-        if ProcessInfo.processInfo.environment[mark] == cores { return }
+        if ProcessInfo.processInfo.environment[mark] == cores {
+            return
+        }
         setenv(mark, cores, 1)
         let arguments =
             ["taskset", "-c", cores, Bundle.main.executablePath ?? CommandLine.arguments[0]] + CommandLine.arguments.dropFirst()

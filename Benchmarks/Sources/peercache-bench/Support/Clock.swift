@@ -16,7 +16,9 @@ enum Clock {
     static func processNanoseconds(of processes: [Int32]) throws -> UInt64 {
         try processes.reduce(0) { sum, process in
             var clock = clockid_t()
-            guard clock_getcpuclockid(process, &clock) == 0 else { throw ValidationError("process \(process) has exited") }
+            guard clock_getcpuclockid(process, &clock) == 0 else {
+                throw ValidationError("process \(process) has exited")
+            }
             return sum + read(clock)
         }
     }

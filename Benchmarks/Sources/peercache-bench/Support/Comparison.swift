@@ -30,7 +30,9 @@ struct ComparisonOptions: ParsableArguments {
 
     private func positive(_ text: String, _ option: String) throws -> [Int] {
         try text.split(separator: ",").map {
-            guard let number = Int($0), number > 0 else { throw ValidationError("\(option): \"\($0)\" is not a valid value") }
+            guard let number = Int($0), number > 0 else {
+                throw ValidationError("\(option): \"\($0)\" is not a valid value")
+            }
             return number
         }
     }
@@ -43,10 +45,14 @@ struct ComparisonOptions: ParsableArguments {
 
     /// Starts and fills the other systems, skipping those that have not been built.
     func start(_ systems: [BaselineProgram.System], _ workload: Workload, capacity: Int) throws -> [BaselineProgram] {
-        if noPeers { return [] }
+        if noPeers {
+            return []
+        }
         return try systems.compactMap { system in
             let program = try BaselineProgram(system, workload, valueBytes: valueBytes, capacity: capacity)
-            if program == nil { Report.progress("\(system.rawValue) is not built; skipping the comparison. Run Benchmarks/Peers/build.") }
+            if program == nil {
+                Report.progress("\(system.rawValue) is not built; skipping the comparison. Run Benchmarks/Peers/build.")
+            }
             return program
         }
     }
@@ -62,41 +68,60 @@ struct Comparison {
     private let usesCPUTime: Bool
     private var interference = InterferenceMonitor()
 
-    init(_ options: ComparisonOptions) { usesCPUTime = options.cpuTime }
+    init(_ options: ComparisonOptions) {
+        usesCPUTime = options.cpuTime
+    }
 
     /// Runs one round of each system and records the average time that a thread takes per operation, in nanoseconds.
     /// - Parameter others: The other systems, each with its own name for the operation.
     /// - Returns: PeerCache's time per operation.
     @discardableResult
     mutating func runRound(
-        _ metric: String, threads: Int, seconds: Double, others: [(program: BaselineProgram, operation: String)],
+        _ metric: String,
+        threads: Int,
+        seconds: Double,
+        others: [(program: BaselineProgram, operation: String)],
         subject: (Int) async -> ThreadResult
     ) async throws -> Double {
         let attempts = usesCPUTime ? 1 : 4
         let own = await interference.measure(attempts: attempts) { await subject(threads) }
-        guard own.misses == 0 else { throw ValidationError("\(metric): \(own.misses) of \(own.operations) operations missed") }
+        guard own.misses == 0 else {
+            throw ValidationError("\(metric): \(own.misses) of \(own.operations) operations missed")
+        }
         let name = "\(metric).threads\(threads)"
-        if others.isEmpty { measurements.add(name, own.mean(ofCPUTime: usesCPUTime), "ns") }
+        if others.isEmpty {
+            measurements.add(name, own.mean(ofCPUTime: usesCPUTime), "ns")
+        }
         for (program, operation) in others {
             let baseline = try await interference.measure(process: program.processIdentifier, attempts: attempts) {
                 try program.run(operation, threads: threads, seconds: seconds)
             }
             let misses = Double(baseline.misses) / Double(max(1, baseline.operations))
-            if misses > 0.001 { Report.progress("\(program.system.rawValue) missed \(misses * 100) % of its \(operation)s") }
+            if misses > 0.001 {
+                Report.progress("\(program.system.rawValue) missed \(misses * 100) % of its \(operation)s")
+            }
             measurements.add(
-                name, own.mean(ofCPUTime: usesCPUTime), "ns", peer: (program.name(of: operation), baseline.mean(ofCPUTime: usesCPUTime)))
+                name,
+                own.mean(ofCPUTime: usesCPUTime),
+                "ns",
+                peer: (program.name(of: operation), baseline.mean(ofCPUTime: usesCPUTime))
+            )
         }
         return own.mean(ofCPUTime: usesCPUTime)
     }
 
     /// Compares two PeerCache variants. Each variant runs for one round on a single thread.
     mutating func pair(
-        _ metric: String, seconds: Double, subject: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
+        _ metric: String,
+        seconds: Double,
+        subject: @escaping @Sendable (Int) -> (operations: Int, misses: Int),
         peer: (name: String, batch: @Sendable (Int) -> (operations: Int, misses: Int))
     ) async throws {
         let one = await interference.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: subject) }
         let other = await interference.measure(attempts: 4) { await PinnedThreads.run(1, seconds: seconds, batch: peer.batch) }
-        guard one.misses + other.misses == 0 else { throw ValidationError("\(metric): \(one.misses + other.misses) keys were not found") }
+        guard one.misses + other.misses == 0 else {
+            throw ValidationError("\(metric): \(one.misses + other.misses) keys were not found")
+        }
         measurements.add(metric, one.mean(ofCPUTime: usesCPUTime), "ns", peer: (peer.name, other.mean(ofCPUTime: usesCPUTime)))
     }
 

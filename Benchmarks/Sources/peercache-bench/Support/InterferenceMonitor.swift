@@ -12,24 +12,34 @@ struct InterferenceMonitor {
     /// attempt with the least interference.
     /// - Parameter process: Another process that is being measured. Its CPU use does not count as interference.
     mutating func measure<Result>(
-        process: Int32? = nil, attempts: Int = 4, _ body: () async throws -> Result
+        process: Int32? = nil,
+        attempts: Int = 4,
+        _ body: () async throws -> Result
     ) async rethrows -> Result {
         var best: (result: Result, others: Double)?
         for _ in 0..<attempts {
             let before = CPUTime(process)
             let result = try await body()
             let others = before.others(until: CPUTime(process))
-            if others < best?.others ?? .infinity || best == nil { best = (result, others) }
-            if others <= Self.otherCoresMax { break }
+            if others < best?.others ?? .infinity || best == nil {
+                best = (result, others)
+            }
+            if others <= Self.otherCoresMax {
+                break
+            }
         }
-        guard let best else { return try await body() }
+        guard let best else {
+            return try await body()
+        }
         others.append(best.others)
         return best.result
     }
 
     /// Adds the interference to the measurements, so that it is printed along with the results.
     func report(into measurements: inout Measurements) {
-        for share in others { measurements.add("machine.others", share, "cores") }
+        for share in others {
+            measurements.add("machine.others", share, "cores")
+        }
     }
 }
 
@@ -43,9 +53,13 @@ private struct CPUTime {
         // The columns are user, nice, system, idle, iowait, irq, softirq, steal, guest and guest_nice. Guest time is included in user.
         let line = Self.text("/proc/stat").prefix { $0 != "\n" }
         let times = line.split(separator: " ").dropFirst().prefix(8).map { Int($0) ?? 0 }
-        for (index, time) in times.enumerated() where index != 3 && index != 4 { all += time }
+        for (index, time) in times.enumerated() where index != 3 && index != 4 {
+            all += time
+        }
         own = Self.cpuTicks("self")
-        if let process { own += Self.cpuTicks("\(process)") }
+        if let process {
+            own += Self.cpuTicks("\(process)")
+        }
     }
 
     /// Returns the average number of cores that other processes used between this snapshot and `end`.
@@ -60,5 +74,7 @@ private struct CPUTime {
         return fields.count > 12 ? (Int(fields[11]) ?? 0) + (Int(fields[12]) ?? 0) : 0
     }
 
-    private static func text(_ path: String) -> String { (try? String(contentsOfFile: path, encoding: .utf8)) ?? "" }
+    private static func text(_ path: String) -> String {
+        (try? String(contentsOfFile: path, encoding: .utf8)) ?? ""
+    }
 }

@@ -6,9 +6,13 @@ struct LoadResult: Sendable, Decodable {
     /// The number of operations per second.
     var throughput: Double
     /// Latency percentiles in microseconds.
-    var p50, p95, p99: Double
+    var p50: Double
+    var p95: Double
+    var p99: Double
     /// Further latencies in microseconds. They are nil if the load generator does not report them.
-    var p90, p999, max: Double?
+    var p90: Double?
+    var p999: Double?
+    var max: Double?
     /// The servers' CPU time per operation in microseconds, or nil if it was not measured.
     var answering: Double?
 
@@ -30,13 +34,27 @@ struct Latencies: Sendable, Codable {
 
     var count: Int { Int(histogram.totalCount) }
 
-    mutating func record(_ nanoseconds: UInt64) { histogram.record(nanoseconds) }
-    mutating func add(_ other: Latencies) { histogram.add(other.histogram) }
+    mutating func record(_ nanoseconds: UInt64) {
+        histogram.record(nanoseconds)
+    }
+
+    mutating func add(_ other: Latencies) {
+        histogram.add(other.histogram)
+    }
 
     func result(seconds: Double) -> LoadResult {
-        func microseconds(_ percentile: Double) -> Double { Double(histogram.valueAtPercentile(percentile)) / 1000 }
+        func microseconds(_ percentile: Double) -> Double {
+            Double(histogram.valueAtPercentile(percentile)) / 1000
+        }
         return LoadResult(
-            operations: count, throughput: Double(count) / seconds, p50: microseconds(50), p95: microseconds(95), p99: microseconds(99),
-            p90: microseconds(90), p999: microseconds(99.9), max: microseconds(100))
+            operations: count,
+            throughput: Double(count) / seconds,
+            p50: microseconds(50),
+            p95: microseconds(95),
+            p99: microseconds(99),
+            p90: microseconds(90),
+            p999: microseconds(99.9),
+            max: microseconds(100)
+        )
     }
 }

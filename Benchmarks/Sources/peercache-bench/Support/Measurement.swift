@@ -28,15 +28,20 @@ struct Measurements {
             all.append(Measurement(metric: metric, unit: unit, peer: peer?.name))
         }
         all[position].values.append(value)
-        if let peer { all[position].peerValues.append(peer.value) }
+        if let peer {
+            all[position].peerValues.append(peer.value)
+        }
     }
 }
 
 extension [Double] {
     /// The median, or NaN if the array is empty.
     var median: Double {
-        if isEmpty { return .nan }
-        let sorted = sorted(), middle = count / 2
+        if isEmpty {
+            return .nan
+        }
+        let sorted = sorted()
+        let middle = count / 2
         return count % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
     }
 }

@@ -13,7 +13,9 @@ struct ThreadResult {
     var misses = 0
 
     /// Returns the time per operation, averaged over all threads. This is CPU time if `ofCPUTime` is true, and elapsed time otherwise.
-    func mean(ofCPUTime: Bool) -> Double { (ofCPUTime ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count)) }
+    func mean(ofCPUTime: Bool) -> Double {
+        (ofCPUTime ? used : nanoseconds).reduce(0, +) / Double(max(1, nanoseconds.count))
+    }
 }
 
 /// Runs a benchmark loop for a fixed time on several threads, each pinned to its own core.
@@ -21,7 +23,9 @@ enum PinnedThreads {
     /// - Parameter batch: Runs one batch of operations for the thread with the given index, and returns the numbers of operations and
     ///   misses.
     static func run(
-        _ threads: Int, seconds: Double, batch: @escaping @Sendable (Int) -> (operations: Int, misses: Int)
+        _ threads: Int,
+        seconds: Double,
+        batch: @escaping @Sendable (Int) -> (operations: Int, misses: Int)
     ) async -> ThreadResult {
         let barrier = ThreadBarrier(threads)
         return await withCheckedContinuation { continuation in
@@ -29,8 +33,12 @@ enum PinnedThreads {
                 Thread.detachNewThread {
                     _ = peercache_bench_pin(Int32(core(of: thread)))
                     barrier.arrive()
-                    let beginUsed = Clock.threadCPUNanoseconds, begin = Clock.nanoseconds, end = begin + UInt64(seconds * 1e9)
-                    var now = begin, operations = 0, misses = 0
+                    let beginUsed = Clock.threadCPUNanoseconds
+                    let begin = Clock.nanoseconds
+                    let end = begin + UInt64(seconds * 1e9)
+                    var now = begin
+                    var operations = 0
+                    var misses = 0
                     while now < end {
                         let done = batch(thread)
                         operations += done.operations
@@ -61,7 +69,9 @@ enum PinnedThreads {
         /// Spins until all threads have arrived.
         func arrive() {
             arrived.add(1, ordering: .relaxed)
-            while arrived.load(ordering: .relaxed) < threads { sched_yield() }
+            while arrived.load(ordering: .relaxed) < threads {
+                sched_yield()
+            }
         }
 
         /// Records one thread's result. Returns the combined result to the last thread that finishes, and nil to the others.

@@ -4,14 +4,18 @@ import Foundation
 enum Report {
     static func write(_ measurements: Measurements, asJSON: Bool) {
         if asJSON {
-            for measurement in measurements.all { print(line(measurement)) }
+            for measurement in measurements.all {
+                print(line(measurement))
+            }
         } else {
             table(measurements.all)
         }
     }
 
     /// Writes a progress message to standard error, so that standard output contains only the results.
-    static func progress(_ text: String) { FileHandle.standardError.write(Data((text + "\n").utf8)) }
+    static func progress(_ text: String) {
+        FileHandle.standardError.write(Data((text + "\n").utf8))
+    }
 
     // MARK: JSON
 
@@ -33,8 +37,12 @@ enum Report {
     private static func line(_ measurement: Measurement) -> String {
         let ratios = measurement.ratios
         var line = Line(
-            metric: measurement.metric, value: rounded(measurement.values.median), unit: measurement.unit,
-            min: rounded(measurement.values.min() ?? 0), max: rounded(measurement.values.max() ?? 0))
+            metric: measurement.metric,
+            value: rounded(measurement.values.median),
+            unit: measurement.unit,
+            min: rounded(measurement.values.min() ?? 0),
+            max: rounded(measurement.values.max() ?? 0)
+        )
         if let peer = measurement.peer {
             line.peer = peer
             line.peerValue = rounded(measurement.peerValues.median)
@@ -54,7 +62,9 @@ enum Report {
         return (try? encoder.encode(value)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
     }
 
-    private static func rounded(_ value: Double) -> Double { (value * 1000).rounded() / 1000 }
+    private static func rounded(_ value: Double) -> Double {
+        (value * 1000).rounded() / 1000
+    }
 
     // MARK: Table
 
@@ -63,8 +73,12 @@ enum Report {
         for measurement in measurements {
             let ratios = measurement.ratios
             var row = [measurement.metric, text(measurement.values.median), spread(measurement.values), measurement.unit]
-            if let peer = measurement.peer { row += [peer, text(measurement.peerValues.median), spread(measurement.peerValues)] }
-            if !ratios.isEmpty { row += [text(ratios.median), spread(ratios)] }
+            if let peer = measurement.peer {
+                row += [peer, text(measurement.peerValues.median), spread(measurement.peerValues)]
+            }
+            if !ratios.isEmpty {
+                row += [text(ratios.median), spread(ratios)]
+            }
             rows.append(row + Array(repeating: "", count: rows[0].count - row.count))
         }
         let shown = filled(rows)
@@ -93,9 +107,13 @@ enum Report {
     }
 
     /// Returns whether a column contains text, which is left-aligned. Numbers are right-aligned.
-    private static func isText(_ heading: String) -> Bool { ["metric", "measurement", "unit", "other", "compared with"].contains(heading) }
+    private static func isText(_ heading: String) -> Bool {
+        ["metric", "measurement", "unit", "other", "compared with"].contains(heading)
+    }
 
-    private static func spread(_ values: [Double]) -> String { spread(values.min(), values.max()) }
+    private static func spread(_ values: [Double]) -> String {
+        spread(values.min(), values.max())
+    }
 
     /// Formats a range, or returns an empty string if there is only one distinct value.
     static func spread(_ min: Double?, _ max: Double?) -> String {
@@ -104,7 +122,9 @@ enum Report {
     }
 
     static func text(_ value: Double) -> String {
-        guard value.magnitude < 1e15 else { return "\(value)" }
+        guard value.magnitude < 1e15 else {
+            return "\(value)"
+        }
         return value >= 1000 ? "\(Int(value.rounded()))" : String(format: value >= 100 ? "%.0f" : value >= 10 ? "%.1f" : "%.2f", value)
     }
 }

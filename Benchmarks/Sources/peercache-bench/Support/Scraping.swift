@@ -18,7 +18,8 @@ enum Scraping {
                 try? await Task.sleep(for: .seconds(1))
                 guard let port = address.split(separator: ":").last.flatMap({ Int($0) }) else { continue }
                 let channel = try? await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connect(
-                    host: "127.0.0.1", port: port
+                    host: "127.0.0.1",
+                    port: port
                 ).get()
                 let request = ByteBuffer(string: "GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
                 try? await channel?.writeAndFlush(request)

@@ -33,7 +33,8 @@ final class ServerProcess: ListeningProcess {
                 "-c",
                 "trap '' INT TERM HUP; folder=$(mktemp -d); cd \"$folder\"; \(command) >/dev/null & "
                     + "echo $!; cat >/dev/null; kill -9 $!; wait; rm -r \"$folder\"",
-            ])
+            ]
+        )
         processIdentifier = try Int32(shell.readLine()) ?? 0
         for _ in 0..<200 {
             if let connection = try? TextConnection(port: port) {
@@ -45,7 +46,9 @@ final class ServerProcess: ListeningProcess {
         throw ValidationError("\(command) did not start listening")
     }
 
-    func stop() { shell.stop() }
+    func stop() {
+        shell.stop()
+    }
 
     /// Asks the kernel for a free port. The port is released before this method returns, but the kernel is unlikely to reuse it soon.
     private static func freePort() throws -> Int {
@@ -58,7 +61,9 @@ final class ServerProcess: ListeningProcess {
                 bind(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
             }
         }
-        guard isBound else { throw ValidationError("no free port on 127.0.0.1: \(String(cString: strerror(errno)))") }
+        guard isBound else {
+            throw ValidationError("no free port on 127.0.0.1: \(String(cString: strerror(errno)))")
+        }
         return Int(UInt16(bigEndian: address.sin_port))
     }
 }
@@ -81,23 +86,30 @@ struct TextConnection {
         }
     }
 
-    func end() { close(descriptor) }
+    func end() {
+        close(descriptor)
+    }
 
     func send(_ bytes: [UInt8]) throws {
         var sent = 0
         while sent < bytes.count {
             let count = bytes.withUnsafeBytes { write(descriptor, $0.baseAddress.map { $0 + sent }, $0.count - sent) }
-            guard count > 0 else { throw ValidationError("the server closed the connection") }
+            guard count > 0 else {
+                throw ValidationError("the server closed the connection")
+            }
             sent += count
         }
     }
 
     /// Reads until the received data ends with `text`, and returns all of it.
     func receive(until text: String) throws -> String {
-        var received: [UInt8] = [], part = [UInt8](repeating: 0, count: 65_536)
+        var received: [UInt8] = []
+        var part = [UInt8](repeating: 0, count: 65_536)
         while !received.suffix(text.utf8.count).elementsEqual(text.utf8) {
             let count = read(descriptor, &part, part.count)
-            guard count > 0 else { throw ValidationError("the server closed the connection") }
+            guard count > 0 else {
+                throw ValidationError("the server closed the connection")
+            }
             received += part[..<count]
         }
         return String(decoding: received, as: UTF8.self)
@@ -106,16 +118,21 @@ struct TextConnection {
     /// Reads the available bytes into the buffer from `offset` on, and returns their number.
     func receive(into buffer: inout [UInt8], at offset: Int) throws -> Int {
         let count = buffer.withUnsafeMutableBytes { read(descriptor, $0.baseAddress.map { $0 + offset }, $0.count - offset) }
-        guard count > 0 else { throw ValidationError("the server closed the connection") }
+        guard count > 0 else {
+            throw ValidationError("the server closed the connection")
+        }
         return count
     }
 
     /// Reads and discards `count` bytes.
     func skip(_ count: Int) throws {
-        var left = count, part = [UInt8](repeating: 0, count: 65_536)
+        var left = count
+        var part = [UInt8](repeating: 0, count: 65_536)
         while left > 0 {
             let count = read(descriptor, &part, min(left, part.count))
-            guard count > 0 else { throw ValidationError("the server closed the connection") }
+            guard count > 0 else {
+                throw ValidationError("the server closed the connection")
+            }
             left -= count
         }
     }

@@ -19,7 +19,9 @@ final class Workload: Sendable {
         let numbers = Array(0..<UInt32(keyCount)).shuffled(using: &random)
         let zipf = Zipf(count: keyCount, skew: skew)
         try self.init(
-            keyCount: keyCount, sequences: (0..<threads).map { _ in (0..<length).map { _ in numbers[zipf.rank(using: &random)] } })
+            keyCount: keyCount,
+            sequences: (0..<threads).map { _ in (0..<length).map { _ in numbers[zipf.rank(using: &random)] } }
+        )
     }
 
     /// Creates a workload in which each thread cycles through its own share of the keys.
@@ -39,12 +41,16 @@ final class Workload: Sendable {
         }
     }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit {
+        try? FileManager.default.removeItem(at: folder)
+    }
 
     /// The paths of the files that contain the threads' sequences, for benchmark programs in other languages.
     var files: [String] { threads.indices.map(file) }
 
-    private func file(_ thread: Int) -> String { folder.appending(path: "sequence-\(thread)").path }
+    private func file(_ thread: Int) -> String {
+        folder.appending(path: "sequence-\(thread)").path
+    }
 
     /// Returns the 17-byte key with the given number.
     static func key(_ number: Int) -> String {
@@ -53,7 +59,9 @@ final class Workload: Sendable {
     }
 
     /// Returns a value of varying bytes, so that no system can store it in a more compact form.
-    static func value(bytes: Int) -> [UInt8] { (0..<bytes).map { UInt8(truncatingIfNeeded: $0 | 1) } }
+    static func value(bytes: Int) -> [UInt8] {
+        (0..<bytes).map { UInt8(truncatingIfNeeded: $0 | 1) }
+    }
 }
 
 /// One thread's request sequence and current position.
@@ -66,11 +74,15 @@ final class ThreadWork: @unchecked Sendable {
     let sequence: [UInt32]
     private var position = 0
 
-    init(sequence: [UInt32]) { self.sequence = sequence }
+    init(sequence: [UInt32]) {
+        self.sequence = sequence
+    }
 
     /// Calls `body` with the next batch of key numbers.
     func next<Result>(_ body: (UnsafeBufferPointer<UInt32>) -> Result) -> Result {
-        if position + Self.batch > sequence.count { position = 0 }
+        if position + Self.batch > sequence.count {
+            position = 0
+        }
         defer { position += Self.batch }
         return sequence.withUnsafeBufferPointer { body(UnsafeBufferPointer(rebasing: $0[position..<position + Self.batch])) }
     }
@@ -83,7 +95,9 @@ final class KeyBytes: @unchecked Sendable {
     private let storage: UnsafeMutableRawPointer
     private static let stride = 24  // This is the size that an allocator would use for 17 bytes.
 
-    convenience init(count: Int) { self.init((0..<count).lazy.map { Array(Workload.key($0).utf8) }, count: count) }
+    convenience init(count: Int) {
+        self.init((0..<count).lazy.map { Array(Workload.key($0).utf8) }, count: count)
+    }
 
     /// Copies `count` keys of 17 bytes each.
     init(_ texts: some Sequence<[UInt8]>, count: Int) {
@@ -118,10 +132,15 @@ struct Zipf {
     /// Draws a rank in `0..<count`. Rank 0 is the most frequent.
     func rank(using random: inout SplitMix) -> Int {
         let sample = Double(random.next() >> 11) / Double(1 << 53) * (cumulative.last ?? 0)
-        var low = 0, high = cumulative.count - 1
+        var low = 0
+        var high = cumulative.count - 1
         while low < high {
             let middle = (low + high) / 2
-            if cumulative[middle] > sample { high = middle } else { low = middle + 1 }
+            if cumulative[middle] > sample {
+                high = middle
+            } else {
+                low = middle + 1
+            }
         }
         return low
     }

@@ -17,9 +17,13 @@ struct ThreeCommand: AsyncParsableCommand {
 
             Both systems store one copy of each key. Callers are tasks on Swift's global executor and choose keys uniformly. remove and \
             DEL mostly find keys that have already been removed.
-            """)
+            """
+    )
 
-    enum Drivers: String { case observer, embedded }
+    enum Drivers: String {
+        case observer
+        case embedded
+    }
 
     @Flag(help: "Print each result as one line of JSON.") var json = false
     @Option(help: "Rounds per system. Results are medians.") var rounds = 5
@@ -42,6 +46,7 @@ struct ThreeCommand: AsyncParsableCommand {
     private var chosenOperations: [RpcLoad.Operation] {
         get throws { try list(operations, "--operations", RpcLoad.Operation.init) }
     }
+
     private var chosenDrivers: [Drivers] { get throws { try list(drivers, "--drivers", Drivers.init) } }
 
     func run() async throws {
@@ -51,7 +56,11 @@ struct ThreeCommand: AsyncParsableCommand {
         var settings = BenchPeer.Settings.rpc(.fast)
         settings.secret = BenchPeer.randomSecret()
         let children = try RpcCluster.children(3, loops: loops, .fast, &settings)
-        defer { for child in children { child.stop() } }
+        defer {
+            for child in children {
+                child.stop()
+            }
+        }
         settings.role = .observer
         let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let observer = try BenchPeer(settings, on: group)
@@ -73,7 +82,10 @@ struct ThreeCommand: AsyncParsableCommand {
     }
 
     private func measure(
-        _ observer: BenchPeer, _ children: [ChildProcess], _ redis: RedisRun?, into measurements: inout Measurements
+        _ observer: BenchPeer,
+        _ children: [ChildProcess],
+        _ redis: RedisRun?,
+        into measurements: inout Measurements
     ) async throws {
         var order = RpcLoadRequest(operation: .get, callers: 0, seconds: seconds, round: 0, keys: keys, valueBytes: valueBytes)
         let load = order.load(observer)
@@ -83,15 +95,20 @@ struct ThreeCommand: AsyncParsableCommand {
                 Report.progress("three, \(callers) callers: round \(round) of \(rounds)")
                 for operation in try chosenOperations {
                     let baseline = try [redis?.result(operation, callers: callers, seconds: seconds)].compactMap { $0 }
-                    (order.operation, order.round) = (operation, round)
+                    order.operation = operation
+                    order.round = round
                     for drivers in try chosenDrivers {
                         let own =
                             switch drivers {
-                            case .observer: try await load.run(operation, callers: callers, round: round)
-                            case .embedded: try embedded(order, callers: callers, children)
+                            case .observer:
+                                try await load.run(operation, callers: callers, round: round)
+                            case .embedded:
+                                try embedded(order, callers: callers, children)
                             }
                         measurements.add("three.\(operation).\(callers).\(drivers)", own, against: baseline)
-                        if operation == .remove { try await load.fill() }
+                        if operation == .remove {
+                            try await load.fill()
+                        }
                     }
                 }
             }
@@ -109,9 +126,15 @@ struct ThreeCommand: AsyncParsableCommand {
         var all: TimedLatencies?
         for child in children {
             let latencies = try child.readResponse(TimedLatencies.self)
-            if all == nil { all = latencies } else { all?.add(latencies) }
+            if all == nil {
+                all = latencies
+            } else {
+                all?.add(latencies)
+            }
         }
-        guard let all else { throw ValidationError("no process responded") }
+        guard let all else {
+            throw ValidationError("no process responded")
+        }
         return all.result
     }
 }

@@ -3,7 +3,9 @@ import PeerCacheWireSamples
 
 private let fixedTarget: FuzzTarget? = {
     guard let name = ProcessInfo.processInfo.environment["PEERCACHE_FUZZ_TARGET"], !name.isEmpty else { return nil }
-    guard let target = FuzzTarget.allCases.first(where: { "\($0)" == name }) else { fatalError("no fuzz target \(name)") }
+    guard let target = FuzzTarget.allCases.first(where: { "\($0)" == name }) else {
+        fatalError("no fuzz target \(name)")
+    }
     return target
 }()
 
@@ -18,7 +20,11 @@ private let fixedTarget: FuzzTarget? = {
 /// If `PEERCACHE_FUZZ_CORPUS` is set, writes the deterministic seed corpus to that folder and exits.
 @_cdecl("LLVMFuzzerInitialize") public func fuzzInitialize(_: UnsafeMutablePointer<CInt>?, _: UnsafeMutableRawPointer?) -> CInt {
     if let folder = ProcessInfo.processInfo.environment["PEERCACHE_FUZZ_CORPUS"], !folder.isEmpty {
-        do { try FuzzCorpus.write(to: URL(fileURLWithPath: folder)) } catch { fatalError("corpus: \(error)") }
+        do {
+            try FuzzCorpus.write(to: URL(fileURLWithPath: folder))
+        } catch {
+            fatalError("corpus: \(error)")
+        }
         _exit(0)
     }
     return 0

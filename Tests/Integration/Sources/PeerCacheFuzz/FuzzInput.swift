@@ -2,14 +2,20 @@
 struct FuzzInput {
     private var rest: ArraySlice<UInt8>
 
-    init(_ bytes: ArraySlice<UInt8>) { rest = bytes }
+    init(_ bytes: ArraySlice<UInt8>) {
+        rest = bytes
+    }
 
     var isEmpty: Bool { rest.isEmpty }
     var remaining: [UInt8] { Array(rest) }
 
-    mutating func byte() -> UInt8 { rest.popFirst() ?? 0 }
+    mutating func byte() -> UInt8 {
+        rest.popFirst() ?? 0
+    }
 
-    mutating func number() -> UInt64 { (0..<8).reduce(0) { result, _ in result << 8 | UInt64(byte()) } }
+    mutating func number() -> UInt64 {
+        (0..<8).reduce(0) { result, _ in result << 8 | UInt64(byte()) }
+    }
 
     mutating func bytes(_ count: Int) -> [UInt8] {
         let taken = rest.prefix(count)
@@ -18,7 +24,9 @@ struct FuzzInput {
     }
 
     /// Reads a block with a two-byte length prefix.
-    mutating func block() -> [UInt8] { bytes(Int(byte()) << 8 | Int(byte())) }
+    mutating func block() -> [UInt8] {
+        bytes(Int(byte()) << 8 | Int(byte()))
+    }
 }
 
 /// A random number generator that is backed by a fuzzer input, so that the fuzzer controls every choice.
@@ -28,7 +36,9 @@ struct FuzzRandom: RandomNumberGenerator {
     private var input: FuzzInput
     private var counter: UInt64 = 0
 
-    init(_ input: FuzzInput) { self.input = input }
+    init(_ input: FuzzInput) {
+        self.input = input
+    }
 
     var isEmpty: Bool { input.isEmpty }
 
@@ -46,5 +56,7 @@ struct FuzzRandom: RandomNumberGenerator {
 
 /// Crashes if the condition is false, which makes libFuzzer save the input.
 func require(_ condition: @autoclosure () -> Bool, _ message: @autoclosure () -> String = "") {
-    if !condition() { fatalError("fuzz: \(message())") }
+    if !condition() {
+        fatalError("fuzz: \(message())")
+    }
 }

@@ -7,20 +7,39 @@ import PeerCacheWireSamples
 
 /// The fuzz targets. The first byte of an input selects one, unless `PEERCACHE_FUZZ_TARGET` is set.
 enum FuzzTarget: UInt8, CaseIterable {
-    case frame, samples, splitter, outbound, handshake, assembly, gossip, requestTable, slots, resp
+    case frame
+    case samples
+    case splitter
+    case outbound
+    case handshake
+    case assembly
+    case gossip
+    case requestTable
+    case slots
+    case resp
 
     func run(_ bytes: ArraySlice<UInt8>) {
         switch self {
-        case .frame: Self.frame(Array(bytes))
-        case .samples: Self.samples(FuzzRandom(FuzzInput(bytes)))
-        case .splitter: Self.splitter(FuzzInput(bytes))
-        case .outbound: Self.outbound(FuzzRandom(FuzzInput(bytes)))
-        case .handshake: HandshakeFuzz.run(FuzzInput(bytes))
-        case .assembly: Self.assembly(FuzzInput(bytes))
-        case .gossip: GossipFuzz.run(FuzzInput(bytes))
-        case .requestTable: Self.requestTable(FuzzInput(bytes))
-        case .slots: SlotsFuzz.run(FuzzInput(bytes))
-        case .resp: RespFuzz.run(FuzzInput(bytes))
+        case .frame:
+            Self.frame(Array(bytes))
+        case .samples:
+            Self.samples(FuzzRandom(FuzzInput(bytes)))
+        case .splitter:
+            Self.splitter(FuzzInput(bytes))
+        case .outbound:
+            Self.outbound(FuzzRandom(FuzzInput(bytes)))
+        case .handshake:
+            HandshakeFuzz.run(FuzzInput(bytes))
+        case .assembly:
+            Self.assembly(FuzzInput(bytes))
+        case .gossip:
+            GossipFuzz.run(FuzzInput(bytes))
+        case .requestTable:
+            Self.requestTable(FuzzInput(bytes))
+        case .slots:
+            SlotsFuzz.run(FuzzInput(bytes))
+        case .resp:
+            RespFuzz.run(FuzzInput(bytes))
         }
     }
 
@@ -42,12 +61,23 @@ enum FuzzTarget: UInt8, CaseIterable {
             case .response(let response):
                 require(response.message.count <= WireLimits.messageBytesMax, "response")
                 checkMany(response.value)
-            case .gossip(.sync(let members)): members.forEach { check($0) }
-            case .hello(let record, _): check(Member(record, status: .alive))
-            default: break
+            case .gossip(.sync(let members)):
+                members.forEach { check($0) }
+            case .hello(let record, _):
+                check(Member(record, status: .alive))
+            default:
+                break
             }
         }
-        roundTrip(messages.filter { if case .unknownRequest = $0 { false } else { true } })
+        roundTrip(
+            messages.filter {
+                if case .unknownRequest = $0 {
+                    false
+                } else {
+                    true
+                }
+            }
+        )
     }
 
     /// Parses a value in both `getMany` formats: first as a list of keys, then as a list of items. Both parsers must cope with arbitrary
@@ -57,7 +87,9 @@ enum FuzzTarget: UInt8, CaseIterable {
             if let keys = WireKeys(value) {
                 require(keys.count <= WireLimits.keysMax && keys.allSatisfy { $0.count <= WireLimits.keyBytesMax }, "keys")
                 require(
-                    keys.reduce(0) { $0 + 2 + $1.count } == value.count && keys.reduce(0) { count, _ in count + 1 } == keys.count, "sum")
+                    keys.reduce(0) { $0 + 2 + $1.count } == value.count && keys.reduce(0) { count, _ in count + 1 } == keys.count,
+                    "sum"
+                )
             }
             var end = 0
             for range in WireItems(value).compactMap(\.value) {
@@ -80,7 +112,9 @@ enum FuzzTarget: UInt8, CaseIterable {
             let payload = SampleFrame.payload(of: [message])
             guard payload.count <= WireLimits.frameBytesMax else { continue }
             let again = SampleFrame.decode(payload)
-            if case .failure(.undecodable) = again { continue }  // Our encoding of the message exceeds the decoder's memory cap.
+            if case .failure(.undecodable) = again {
+                continue
+            }  // Our encoding of the message exceeds the decoder's memory cap.
             require(again == .success([message]), "round trip of \(message)")
         }
     }
@@ -92,8 +126,28 @@ enum FuzzTarget: UInt8, CaseIterable {
         var messages: [OwnedMessage] = []
         while !random.isEmpty, messages.count < 8 {
             let message = random.next() % 16 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            if case .goodbye = message, messages.contains(where: { if case .goodbye = $0 { true } else { false } }) { continue }
-            if case .hello = message, messages.contains(where: { if case .hello = $0 { true } else { false } }) { continue }
+            if case .goodbye = message,
+                messages.contains(where: {
+                    if case .goodbye = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                })
+            {
+                continue
+            }
+            if case .hello = message,
+                messages.contains(where: {
+                    if case .hello = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                })
+            {
+                continue
+            }
             messages.append(message)
         }
         var payload = SampleFrame.payload(of: messages, hlc: random.next())
@@ -105,37 +159,49 @@ enum FuzzTarget: UInt8, CaseIterable {
     /// Checks that a stream always yields the same frames and the same error, no matter how it is split into reads.
     private static func splitter(_ input: FuzzInput) {
         var input = input
-        let cuts = input.bytes(16), stream = input.remaining
+        let cuts = input.bytes(16)
+        let stream = input.remaining
         func frames(_ step: (Int) -> Int) -> (frames: [[UInt8]], failed: Bool) {
             var splitter = FrameSplitter()
             var frames: [[UInt8]] = []
-            var rest = stream[...], index = 0
+            var rest = stream[...]
+            var index = 0
             while !rest.isEmpty {
                 let count = min(rest.count, max(1, step(index)))
                 index += 1
                 splitter.push(ByteBuffer(bytes: rest.prefix(count)))
                 rest = rest.dropFirst(count)
                 do throws(WireError) {
-                    while let frame = try splitter.next() { frames.append(Array(frame.readableBytesView)) }
-                } catch { return (frames, true) }
+                    while let frame = try splitter.next() {
+                        frames.append(Array(frame.readableBytesView))
+                    }
+                } catch {
+                    return (frames, true)
+                }
                 require(splitter.pendingBytes <= WireLimits.frameBytesMax + 4, "pending")
             }
             return (frames, false)
         }
-        let whole = frames { _ in .max }, cut = frames { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
+        let whole = frames { _ in .max }
+        let cut = frames { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
         require(whole == cut, "the result depends on how the input is split")
-        for frame in whole.frames { Self.frame(frame) }
+        for frame in whole.frames {
+            Self.frame(frame)
+        }
     }
 
     /// Checks that every appended message arrives, in frames that a receiver accepts.
     private static func outbound(_ random: FuzzRandom) {
         var random = random
         let samples = RandomMessages()
-        var outbound = OutboundFrames(), sent: [OwnedMessage] = []
+        var outbound = OutboundFrames()
+        var sent: [OwnedMessage] = []
         let repeats = 1 + Int(random.next() % 64)
         while !random.isEmpty, sent.count < 10_000 {
             let message = samples.message(using: &random)
-            if case .goodbye = message { continue }
+            if case .goodbye = message {
+                continue
+            }
             for _ in 0..<repeats {
                 append(message, to: &outbound)
                 sent.append(message)
@@ -148,22 +214,31 @@ enum FuzzTarget: UInt8, CaseIterable {
             while let frame = try splitter.next() {
                 received += try SampleFrame.decode(Array(frame.readableBytesView), with: decoder).get()
             }
-        } catch { require(false, "refused: \(error)") }
+        } catch {
+            require(false, "refused: \(error)")
+        }
         require(splitter.pendingBytes == 0 && received.count == sent.count, "\(received.count) of \(sent.count)")
         require(Set(received) == Set(sent), "the received messages differ from those sent")
     }
 
     private static func append(_ message: OwnedMessage, to outbound: inout OutboundFrames) {
         switch message {
-        case .request(let request): request.withWire { outbound.append($0) }
-        case .response(let response): response.withWire { outbound.append($0) }
-        case .gossip(let gossip): outbound.append(gossip)
-        case .taken(let chunks): outbound.append(acknowledgedChunks: chunks)
-        case .cancel(let id): outbound.append(cancel: id)
+        case .request(let request):
+            request.withWire { outbound.append($0) }
+        case .response(let response):
+            response.withWire { outbound.append($0) }
+        case .gossip(let gossip):
+            outbound.append(gossip)
+        case .taken(let chunks):
+            outbound.append(acknowledgedChunks: chunks)
+        case .cancel(let id):
+            outbound.append(cancel: id)
         case .chunk(let id, let isResponse, let bytes):
             bytes.withUnsafeBytes { outbound.append(chunk: $0, id: id, isResponse: isResponse) }
-        case .invalidation(let wire): outbound.append(wire)
-        case .hello, .goodbye, .unknownRequest: break
+        case .invalidation(let wire):
+            outbound.append(wire)
+        case .hello, .goodbye, .unknownRequest:
+            break
         }
     }
 
@@ -177,7 +252,9 @@ enum FuzzTarget: UInt8, CaseIterable {
         var assembly = ValueAssembly(limits: limits)
         var now: Int64 = 0
         while !input.isEmpty {
-            let step = input.byte(), id = UInt64(step >> 4), isResponse = step & 8 != 0
+            let step = input.byte()
+            let id = UInt64(step >> 4)
+            let isResponse = step & 8 != 0
             switch step & 3 {
             case 0:
                 let bytes = step & 4 != 0 ? input.number() : UInt64(input.byte()) * 16
@@ -188,8 +265,11 @@ enum FuzzTarget: UInt8, CaseIterable {
             case 1:
                 let chunk = [UInt8](repeating: step, count: Int(input.byte()) * 16)
                 let complete = chunk.withUnsafeBytes { try? assembly.add($0, id: id, isResponse: isResponse) }
-                if let complete { require(complete.value.readableBytes <= limits.valueBytesMax && complete.id == id, "complete") }
-            case 2: assembly.cancel(id: id)
+                if let complete {
+                    require(complete.value.readableBytes <= limits.valueBytesMax && complete.id == id, "complete")
+                }
+            case 2:
+                assembly.cancel(id: id)
             default:
                 now &+= Int64(input.byte()) * 100_000_000
                 assembly.expire(nowNanoseconds: now)
@@ -201,7 +281,10 @@ enum FuzzTarget: UInt8, CaseIterable {
     private static func requestTable(_ input: FuzzInput) {
         var input = input
         var table = RequestTable<UInt64>(countMax: 8)
-        var ids: [UInt64] = [], inUse: [UInt64: UInt64] = [:], waiters: UInt64 = 0, now: Int64 = 0
+        var ids: [UInt64] = []
+        var inUse: [UInt64: UInt64] = [:]
+        var waiters: UInt64 = 0
+        var now: Int64 = 0
         while !input.isEmpty {
             let step = input.byte()
             let id = ids.isEmpty ? 0 : ids[Int(step >> 3) % ids.count]
@@ -212,13 +295,17 @@ enum FuzzTarget: UInt8, CaseIterable {
                 else { continue }
                 require(new != 0 && inUse.updateValue(waiters, forKey: new) == nil, "an ID was reused")
                 ids.append(new)
-            case 3, 4, 5: if let taken = table.take(id) { require(inUse.removeValue(forKey: id) == taken, "take") }
+            case 3, 4, 5:
+                if let taken = table.take(id) {
+                    require(inUse.removeValue(forKey: id) == taken, "take")
+                }
             case 6:
                 now += Int64(input.byte())
                 for (id, waiter) in table.takeExpired(nowNanoseconds: now, sentBefore: now - Int64(input.byte())) {
                     require(inUse.removeValue(forKey: id) == waiter, "expired")
                 }
-            default: _ = table.take(input.number())
+            default:
+                _ = table.take(input.number())
             }
             require(table.count <= 8 && table.count == inUse.count, "count \(table.count), \(inUse.count)")
         }

@@ -15,11 +15,15 @@ enum GossipFuzz {
         configuration.membersMax = 6
         configuration.departedMax = 3
         let record = MemberRecord(id: me, address: PeerAddress(host: "127.0.0.1", port: 7600))
-        guard var machine = try? GossipMachine(configuration, me: record, seed: random.next()) else { fatalError("fuzz: configuration") }
+        guard var machine = try? GossipMachine(configuration, me: record, seed: random.next()) else {
+            fatalError("fuzz: configuration")
+        }
         var now = Instant(nanoseconds: 0, hlc: 1_700_000_000_000 << 16)
         var effects: [GossipMachine.Effect] = []
-        var connections: [(id: ConnectionID, peer: PeerID)] = [], dials: [ConnectionID] = []
-        var accepted: UInt64 = 0, wasLeft = false
+        var connections: [(id: ConnectionID, peer: PeerID)] = []
+        var dials: [ConnectionID] = []
+        var accepted: UInt64 = 0
+        var wasLeft = false
 
         while !random.isEmpty {
             now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5000) << 16)
@@ -28,22 +32,32 @@ enum GossipFuzz {
             machine.handle(input, now: now, into: &effects)
             for effect in effects {
                 switch effect {
-                case .dial(let id, _, _, _): dials.append(id)
-                case .close(let id, _): connections.removeAll { $0.id == id }
+                case .dial(let id, _, _, _):
+                    dials.append(id)
+                case .close(let id, _):
+                    connections.removeAll { $0.id == id }
                 case .send(let message, _, let id):
                     require(id != nil, "a message without a connection")
-                    if case .sync(let members) = message { require(members.count <= configuration.membersMax + 1, "a long message") }
-                default: break
+                    if case .sync(let members) = message {
+                        require(members.count <= configuration.membersMax + 1, "a long message")
+                    }
+                default:
+                    break
                 }
             }
-            if case .command(.stopped) = input { wasLeft = true }
+            if case .command(.stopped) = input {
+                wasLeft = true
+            }
             check(machine, configuration, now, wasLeft: wasLeft)
         }
     }
 
     private static func draw(
-        _ random: inout FuzzRandom, _ samples: RandomMessages, _ connections: inout [(id: ConnectionID, peer: PeerID)],
-        _ dials: inout [ConnectionID], _ accepted: inout UInt64
+        _ random: inout FuzzRandom,
+        _ samples: RandomMessages,
+        _ connections: inout [(id: ConnectionID, peer: PeerID)],
+        _ dials: inout [ConnectionID],
+        _ accepted: inout UInt64
     ) -> GossipMachine.Input {
         let connection = connections.isEmpty ? nil : connections[Int(random.next() % UInt64(connections.count))]
         switch random.next() % 16 {
@@ -80,11 +94,14 @@ enum GossipFuzz {
         case 11:
             let found = (0..<Int(random.next() % 5)).map { _ in samples.record(using: &random).address }
             return .discovered(found, failed: random.next() % 4 == 0)
-        case 12: return .command([.join, .leave, .stopped, .join][Int(random.next() % 4)])
-        case 13: return .command(.sync(with: connection?.peer ?? me))
+        case 12:
+            return .command([.join, .leave, .stopped, .join][Int(random.next() % 4)])
+        case 13:
+            return .command(.sync(with: connection?.peer ?? me))
         case 14:
             return .command(.update(metadata: [UInt8](repeating: 1, count: Int(random.next() % 600)), weight: UInt16(random.next() % 2000)))
-        default: return .tick
+        default:
+            return .tick
         }
     }
 
@@ -93,17 +110,22 @@ enum GossipFuzz {
         require(view.members.count <= configuration.membersMax + 1, "\(view.members.count) members")
         require(zip(view.members, view.members.dropFirst()).allSatisfy { $0.record.id < $1.record.id }, "order")
         require(view.digest == view.members.reduce(0) { $0 &+ $1.digestPart }, "digest")
-        guard let ownMember = view.member(me) else { return require(false, "this peer is missing") }
+        guard let ownMember = view.member(me) else {
+            return require(false, "this peer is missing")
+        }
         require(ownMember.record == machine.me, "own record")
         require(
             wasLeft || (ownMember.status != .dead && ownMember.status != .left && ownMember.status != .suspect),
-            "own status \(ownMember.status)")
+            "own status \(ownMember.status)"
+        )
         var tags: Set<UInt32> = []
         for member in view.members {
             require(member.record.problem == nil, "invalid member record")
             require((member.status == .dead) == (member.cause != nil), "cause")
             require(member.status.isPresent ? member.since == 0 : member.since <= now.hlc, "since")
-            if member.status.isPresent { require(tags.insert(member.record.id.originTag).inserted, "duplicate origin tag") }
+            if member.status.isPresent {
+                require(tags.insert(member.record.id.originTag).inserted, "duplicate origin tag")
+            }
         }
     }
 }

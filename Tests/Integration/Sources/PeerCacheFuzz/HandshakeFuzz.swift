@@ -4,16 +4,22 @@ import PeerCacheTransport
 /// Feeds reordered and corrupted handshake messages to a dialer and a listener. They must not trap, and must not accept a party that lacks
 /// the secret.
 enum HandshakeFuzz {
-    private static let dialerID = PeerID(high: 1, low: 2), listenerID = PeerID(high: 3, low: 4)
+    private static let dialerID = PeerID(high: 1, low: 2)
+    private static let listenerID = PeerID(high: 3, low: 4)
 
     private struct Sides {
-        let dialer: HandshakeConfiguration, listener: HandshakeConfiguration
+        let dialer: HandshakeConfiguration
+        let listener: HandshakeConfiguration
         let isInsecure: Bool
 
         init(_ dialerSecurity: HandshakeSecurity, _ listenerSecurity: HandshakeSecurity, isInsecure: Bool) throws {
             dialer = try HandshakeConfiguration(cluster: "fuzz", security: dialerSecurity, me: HandshakeFuzz.dialerID, ciphers: .aes256GCM)
             listener = try HandshakeConfiguration(
-                cluster: "fuzz", security: listenerSecurity, me: HandshakeFuzz.listenerID, ciphers: .aes256GCM)
+                cluster: "fuzz",
+                security: listenerSecurity,
+                me: HandshakeFuzz.listenerID,
+                ciphers: .aes256GCM
+            )
             self.isInsecure = isInsecure
         }
     }
@@ -25,7 +31,9 @@ enum HandshakeFuzz {
                 try Sides(.insecure, .insecure, isInsecure: true), try Sides(secret, secret, isInsecure: false),
                 try Sides(.insecure, secret, isInsecure: true), try Sides(secret, .insecure, isInsecure: true),
             ]
-        } catch { fatalError("\(error)") }
+        } catch {
+            fatalError("\(error)")
+        }
     }()
 
     static func run(_ input: FuzzInput) {
@@ -33,9 +41,12 @@ enum HandshakeFuzz {
         let side = sides[Int(input.byte()) % sides.count]
         var dialer = DialerHandshake(side.dialer, expecting: input.byte() & 1 == 0 ? nil : listenerID, entropy: entropy(input.number()))
         var listener = ListenerHandshake(side.listener, entropy: entropy(input.number()))
-        var answer: [UInt8] = [], finish: [UInt8] = []
-        var isHelloChanged = false, isAnswerChanged = false
-        var dialerResult: HandshakeResult?, listenerResult: HandshakeResult?
+        var answer: [UInt8] = []
+        var finish: [UInt8] = []
+        var isHelloChanged = false
+        var isAnswerChanged = false
+        var dialerResult: HandshakeResult?
+        var listenerResult: HandshakeResult?
         for _ in 0..<6 {
             let step = input.byte()
             switch step & 3 {
@@ -60,22 +71,34 @@ enum HandshakeFuzz {
                     listenerResult = result
                     require(
                         side.isInsecure || (!isHelloChanged && bytes == finish && !finish.isEmpty),
-                        "the listener accepted a corrupted handshake")
+                        "the listener accepted a corrupted handshake"
+                    )
                 }
-            default: break
+            default:
+                break
             }
         }
-        if let dialerResult, !side.isInsecure { require(dialerResult.peer == listenerID && dialerResult.frameKeys != nil, "dialer") }
-        if let listenerResult, !side.isInsecure { require(listenerResult.peer == dialerID && listenerResult.frameKeys != nil, "listener") }
+        if let dialerResult, !side.isInsecure {
+            require(dialerResult.peer == listenerID && dialerResult.frameKeys != nil, "dialer")
+        }
+        if let listenerResult, !side.isInsecure {
+            require(listenerResult.peer == dialerID && listenerResult.frameKeys != nil, "listener")
+        }
     }
 
     private static func mutated(_ message: [UInt8], by step: UInt8, _ input: inout FuzzInput) -> [UInt8] {
         var message = message
         switch step >> 2 & 3 {
-        case 0: break
-        case 1: if !message.isEmpty { message[Int(input.byte()) % message.count] ^= input.byte() }
-        case 2: message = input.block()
-        default: message = Array(message.prefix(Int(input.byte())))
+        case 0:
+            break
+        case 1:
+            if !message.isEmpty {
+                message[Int(input.byte()) % message.count] ^= input.byte()
+            }
+        case 2:
+            message = input.block()
+        default:
+            message = Array(message.prefix(Int(input.byte())))
         }
         return message
     }
@@ -89,6 +112,7 @@ enum HandshakeFuzz {
 
     private struct Counter: RandomNumberGenerator {
         var value: UInt64
+
         mutating func next() -> UInt64 {
             value = value &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
             return value

@@ -6,19 +6,27 @@ import PeerCacheRedis
 enum RespFuzz {
     private static var limits: RespParser.Limits {
         var limits = RespParser.Limits()
-        (limits.argumentsMax, limits.argumentBytesMax, limits.commandBytesMax) = (16, 64, 256)
+        limits.argumentsMax = 16
+        limits.argumentBytesMax = 64
+        limits.commandBytesMax = 256
         return limits
     }
 
     static func run(_ input: FuzzInput) {
         var input = input
-        let cuts = input.bytes(16), stream = input.remaining
-        let whole = parse(stream) { _ in .max }, cut = parse(stream) { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
+        let cuts = input.bytes(16)
+        let stream = input.remaining
+        let whole = parse(stream) { _ in .max }
+        let cut = parse(stream) { Int(cuts.isEmpty ? 1 : cuts[$0 % cuts.count]) }
         require(whole == cut, "the result depends on how the input is split")
     }
 
     private static func parse(_ stream: [UInt8], _ step: (Int) -> Int) -> [[UInt8]] {
-        var parser = RespParser(limits: limits), input = ByteBuffer(), rest = stream[...], index = 0, found: [[UInt8]] = []
+        var parser = RespParser(limits: limits)
+        var input = ByteBuffer()
+        var rest = stream[...]
+        var index = 0
+        var found: [[UInt8]] = []
         while !rest.isEmpty {
             let count = min(rest.count, max(1, step(index)))
             index += 1
@@ -27,14 +35,18 @@ enum RespFuzz {
             do throws(ProtocolError) {
                 while try parser.next(&input) {
                     let command = parser.command
-                    if let problem = command.discardReason { found.append(Array("\(problem)".utf8)) }
+                    if let problem = command.discardReason {
+                        found.append(Array("\(problem)".utf8))
+                    }
                     require(command.count <= stream.count, "more arguments than bytes")
                     for index in 0..<command.count {
                         found.append(command.isDiscarded(index) ? Array("\(command.byteCount(index))".utf8) : command.array(index))
                     }
                     found.append([])
                 }
-            } catch { return found + [Array(error.reason.utf8)] }
+            } catch {
+                return found + [Array(error.reason.utf8)]
+            }
             // Check that the buffer stays bounded. It may hold one command with its headers, plus the next header. For each oversized
             // argument, it may also hold the bytes of one read.
             require(!parser.isWithinCommand || input.readableBytes <= 512 + 5 * count, "holds \(input.readableBytes) bytes")

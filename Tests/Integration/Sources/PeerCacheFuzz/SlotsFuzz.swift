@@ -17,6 +17,7 @@ struct SlotsFuzz {
 
     /// The initial state is built once and copied for each input, because applying a placement takes milliseconds.
     private static let first = Result { try SlotsFuzz() }
+
     private static let placements = Result {
         try [peers, Array(peers.dropLast()), [peers[0]]].enumerated().map { number, peers in
             try Placement.build(members: peers.map { PlacementMember(id: $0) }, digest: UInt64(number) + 1, ranks: 7)
@@ -31,7 +32,9 @@ struct SlotsFuzz {
     private var changes = 0
 
     private init() throws {
-        guard let sizes = Self.quorumSizes else { fatalError("fuzz: quorum sizes") }
+        guard let sizes = Self.quorumSizes else {
+            fatalError("fuzz: quorum sizes")
+        }
         var configuration = VoterConfiguration(minimumPeers: 2)
         configuration.voterWaitTime = .zero
         replica = ReplicaMachine(me: Self.peers[0])
@@ -41,13 +44,25 @@ struct SlotsFuzz {
     }
 
     static func run(_ input: FuzzInput) {
-        guard var fuzz = try? first.get(), let local = try? PeerStore(), let other = try? PeerStore() else { fatalError("fuzz: set-up") }
+        guard var fuzz = try? first.get(), let local = try? PeerStore(), let other = try? PeerStore() else {
+            fatalError("fuzz: set-up")
+        }
         var random = FuzzRandom(input)
-        for slot in slots { local.store.adopt(slot) }
-        for slot in slots { other.store.adopt(slot) }
-        for _ in 0..<random.next() % 16 { other.write(&random) }
-        for _ in 0..<random.next() % 16 { local.write(&random) }
-        while !random.isEmpty { fuzz.step(&random, local, other) }
+        for slot in slots {
+            local.store.adopt(slot)
+        }
+        for slot in slots {
+            other.store.adopt(slot)
+        }
+        for _ in 0..<random.next() % 16 {
+            other.write(&random)
+        }
+        for _ in 0..<random.next() % 16 {
+            local.write(&random)
+        }
+        while !random.isEmpty {
+            fuzz.step(&random, local, other)
+        }
     }
 
     // MARK: Steps
@@ -55,14 +70,19 @@ struct SlotsFuzz {
     private mutating func step(_ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore) {
         now = Instant(nanoseconds: now.nanoseconds + Int64(random.next() % 3_000_000_000), hlc: now.hlc &+ (random.next() % 5_000) << 16)
         switch random.next() % 12 {
-        case 0, 1, 2: answerReplica(&random, local, other)
-        case 3, 4, 5: answerVoter(&random, local, other)
-        case 6: requestSeal(&random)
+        case 0, 1, 2:
+            answerReplica(&random, local, other)
+        case 3, 4, 5:
+            answerVoter(&random, local, other)
+        case 6:
+            requestSeal(&random)
         case 7:
             let report = PayloadEncoder.reportRequest(drawSlots(&random), isMissed: random.next() % 4 == 0)
             let slots = mutated(report, &random) { try? PayloadDecoder.reportRequest($0) }
             if let (slots, isMissed) = slots {
-                if isMissed { handle(ReplicaMachine.Input.missed(slots, reportedBy: Self.peers[1])) }
+                if isMissed {
+                    handle(ReplicaMachine.Input.missed(slots, reportedBy: Self.peers[1]))
+                }
                 var effects: [ReplicaMachine.Effect] = []
                 let answer = replica.answer(to: slots, of: Self.peers[1], isEmpty: { $0.index.isMultiple(of: 2) }, into: &effects)
                 let isWithinRequest = Slot.all.allSatisfy { answer[$0] == nil || slots.contains($0) }
@@ -80,12 +100,16 @@ struct SlotsFuzz {
             if let read, let page = local.store.transferBatch(read, now: local.now, name: { _ in PeerStore.name }) {
                 require(
                     page.withUnsafeBytes { try? PayloadDecoder.transferBatch($0) { _, _ in } } != nil,
-                    "a transfer batch could not be decoded")
+                    "a transfer batch could not be decoded"
+                )
             }
         case 10 where changes < 3:
             changes += 1
-            if (try? changePlacement(Int(random.next() % 3))) == nil { fatalError("fuzz: placement") }
-        default: tick()
+            if (try? changePlacement(Int(random.next() % 3))) == nil {
+                fatalError("fuzz: placement")
+            }
+        default:
+            tick()
         }
         local.check()
         require(voter.nonVotingCount <= Slot.count && replica.dirtyCount <= Self.peers.count * Slot.count, "counts")
@@ -108,13 +132,17 @@ struct SlotsFuzz {
     private mutating func handle(_ input: ReplicaMachine.Input) {
         var effects: [ReplicaMachine.Effect] = []
         replica.handle(input, now: now, isEmpty: { $0.index.isMultiple(of: 2) }, into: &effects)
-        for case .call(let id, let request, _) in effects { replicaCalls.append((id, request)) }
+        for case .call(let id, let request, _) in effects {
+            replicaCalls.append((id, request))
+        }
     }
 
     private mutating func handle(_ input: VoterMachine.Input) {
         var effects: [VoterMachine.Effect] = []
         voter.handle(input, now: now, into: &effects)
-        for case .call(let id, let request, _) in effects { voterCalls.append((id, request)) }
+        for case .call(let id, let request, _) in effects {
+            voterCalls.append((id, request))
+        }
         require(voter.voting.intersection(voter.assignedSlots) == voter.voting, "the peer votes on slots that are not assigned to it")
     }
 
@@ -136,8 +164,12 @@ struct SlotsFuzz {
             let reported = random.next() % 2 == 0 ? slots : drawSlots(&random)
             let reply = SlotReport(origin: random.next() % 4, slots: reported) { _ in copy }
             let bytes = PayloadEncoder.reportResponse(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
-            if let read = mutated(bytes, &random, { try? PayloadDecoder.reportResponse($0) { _, _ in } }) { answer = .reported(read) }
-            if random.next() % 8 == 0 { answer = .placementMismatch }
+            if let read = mutated(bytes, &random, { try? PayloadDecoder.reportResponse($0) { _, _ in } }) {
+                answer = .reported(read)
+            }
+            if random.next() % 8 == 0 {
+                answer = .placementMismatch
+            }
         case .pull(let pull, _, _):
             let since = PeerStore.stamp(&random).clock
             let modes: [BatchMode] = [
@@ -151,12 +183,16 @@ struct SlotsFuzz {
         case .compare(let buckets):
             let reply = buckets.prefix(Int(random.next() % 600)) + [BucketIndex(hash: random.next())]
             let read = mutated(PayloadEncoder.differences(Array(reply)), &random) { try? PayloadDecoder.differences($0) }
-            if let read { answer = .differ(read) }
+            if let read {
+                answer = .differ(read)
+            }
         case .repair(let bucket):
             let page = other.store.transferBatch(drawPull(&random), now: other.now) { _ in PeerStore.name } ?? []
             let context = local.context
             let result = mutated(page, &random) { try? local.store.repair(bucket, with: $0, context) { _, _, _, _ in } }
-            if let result { answer = .repaired(bytes: result.bytes) }
+            if let result {
+                answer = .repaired(bytes: result.bytes)
+            }
         }
         handle(ReplicaMachine.Input.answered(id, answer))
     }
@@ -168,13 +204,21 @@ struct SlotsFuzz {
         switch request {
         case .seal(let seal):
             var reply = SealResponse(voting: random.next() % 2 == 0 ? seal.slots : drawSlots(&random), lists: drawLists(&random))
-            (reply.previouslyVoted, reply.bootstrapped, reply.empty) = (drawSlots(&random), drawSlots(&random), drawSlots(&random))
+            reply.previouslyVoted = drawSlots(&random)
+            reply.bootstrapped = drawSlots(&random)
+            reply.empty = drawSlots(&random)
             let group = SlotsSince(since: random.next(), slots: drawSlots(&random))
-            if random.next() % 2 == 0 { reply.discardTimes = [group] }
+            if random.next() % 2 == 0 {
+                reply.discardTimes = [group]
+            }
             reply.since = random.next() % 4
             let bytes = PayloadEncoder.sealAnswer(reply, clearWatermarks: [(PeerStore.name, PeerStore.stamp(&random))])
-            if let read = mutated(bytes, &random, { try? PayloadDecoder.sealAnswer($0) { _, _ in } }) { answer = .sealed(read) }
-            if random.next() % 8 == 0 { answer = .placementMismatch }
+            if let read = mutated(bytes, &random, { try? PayloadDecoder.sealAnswer($0) { _, _ in } }) {
+                answer = .sealed(read)
+            }
+            if random.next() % 8 == 0 {
+                answer = .placementMismatch
+            }
         case .pull(let pull):
             if let result = page(pull, nil, &random, local, other) {
                 answer = .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
@@ -185,7 +229,8 @@ struct SlotsFuzz {
 
     private mutating func requestSeal(_ random: inout FuzzRandom) {
         guard let sizes = Self.quorumSizes else { return }
-        let (slots, lists) = (drawSlots(&random), drawLists(&random))
+        let slots = drawSlots(&random)
+        let lists = drawLists(&random)
         let seal = Seal(placement: 0, slots: slots, lists: lists, since: random.next() % 4, isQuery: random.next() % 4 == 0)
         let placement = voter.placement.digest
         let read = mutated(PayloadEncoder.seal(seal, sizes), &random) { try? PayloadDecoder.seal($0, placement: placement) }
@@ -194,22 +239,32 @@ struct SlotsFuzz {
         let bytes = PayloadEncoder.sealAnswer(answer, clearWatermarks: [])
         let again = bytes.withUnsafeBytes { try? PayloadDecoder.sealAnswer($0) { _, _ in } }
         require(
-            again?.voting == answer.voting && again?.lists.count == answer.lists.count, "the seal response does not survive a round trip")
+            again?.voting == answer.voting && again?.lists.count == answer.lists.count,
+            "the seal response does not survive a round trip"
+        )
     }
 
     private func page(
-        _ pull: PullRequest, _ mode: BatchMode?, _ random: inout FuzzRandom, _ local: PeerStore, _ other: PeerStore
+        _ pull: PullRequest,
+        _ mode: BatchMode?,
+        _ random: inout FuzzRandom,
+        _ local: PeerStore,
+        _ other: PeerStore
     ) -> TransferBatchResult? {
         // Usually send slots that have entries, even if other slots were requested.
         let requested = random.next() % 4 == 0 ? pull : drawPull(&random)
         let page = other.store.transferBatch(requested, now: other.now) { _ in PeerStore.name } ?? []
         let context = local.context
         let result = mutated(page, &random) { page -> TransferBatchResult? in
-            guard let mode else { return try? local.store.merge(page, request: requested, isPossiblyStale: true, context) }
+            guard let mode else {
+                return try? local.store.merge(page, request: requested, isPossiblyStale: true, context)
+            }
             let modes = Dictionary(requested.slots.map { ($0, mode) }) { first, _ in first }
             return try? local.store.apply(batch: page, request: requested, modes: modes, isReloadable: { _ in false }, context)
         }
-        for watermark in result?.watermarks ?? [] { local.store.raiseWatermark(watermark) }
+        for watermark in result?.watermarks ?? [] {
+            local.store.raiseWatermark(watermark)
+        }
         return result
     }
 
@@ -219,9 +274,12 @@ struct SlotsFuzz {
     private func mutated<Result>(_ bytes: [UInt8], _ random: inout FuzzRandom, _ read: (UnsafeRawBufferPointer) -> Result) -> Result {
         var bytes = bytes
         switch random.next() % 4 {
-        case 0: break
-        case 1: bytes = (0..<random.next() % 256).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-        case 2: bytes.removeLast(min(bytes.count, Int(random.next() % 64)))
+        case 0:
+            break
+        case 1:
+            bytes = (0..<random.next() % 256).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        case 2:
+            bytes.removeLast(min(bytes.count, Int(random.next() % 64)))
         default:
             for _ in 0..<(1 + random.next() % 4) where !bytes.isEmpty {
                 bytes[Int(random.next() % UInt64(bytes.count))] ^= UInt8(truncatingIfNeeded: random.next())
@@ -232,15 +290,20 @@ struct SlotsFuzz {
 
     private func drawSlots(_ random: inout FuzzRandom) -> SlotSet {
         switch random.next() % 4 {
-        case 0: SlotSet()
-        case 1: voter.assignedSlots.intersection(SlotSet((0..<Seal.slotsMax).compactMap { Slot(index: $0) }))
-        default: SlotSet((0..<random.next() % 8).map { _ in Slot(hash: random.next()) } + Self.slots)
+        case 0:
+            SlotSet()
+        case 1:
+            voter.assignedSlots.intersection(SlotSet((0..<Seal.slotsMax).compactMap { Slot(index: $0) }))
+        default:
+            SlotSet((0..<random.next() % 8).map { _ in Slot(hash: random.next()) } + Self.slots)
         }
     }
 
     /// Returns up to three placement digests. They come from a small range, so that different voter lists often refer to the same
     /// placement. The result may contain duplicates, which the decoder rejects.
-    private func drawPlacements(_ random: inout FuzzRandom) -> [UInt64] { (0..<random.next() % 4).map { _ in random.next() % 8 } }
+    private func drawPlacements(_ random: inout FuzzRandom) -> [UInt64] {
+        (0..<random.next() % 4).map { _ in random.next() % 8 }
+    }
 
     private func drawLists(_ random: inout FuzzRandom) -> [OpenList] {
         (0..<random.next() % 20).map { _ in
@@ -249,17 +312,23 @@ struct SlotsFuzz {
             }
             let voters = random.next() % 8 == 0 ? drawn : Set(drawn).sorted()  // Sort the set, because its order is not deterministic.
             let list = VoterList(
-                voters: voters, since: random.next() % 4, adoptedAt: random.next(), votedPlacements: drawPlacements(&random),
+                voters: voters,
+                since: random.next() % 4,
+                adoptedAt: random.next(),
+                votedPlacements: drawPlacements(&random),
                 votedAt: (0..<random.next() % 4).map { _ in random.next() % 4 },
-                closingPlacements: drawPlacements(&random))
+                closingPlacements: drawPlacements(&random)
+            )
             return OpenList(list: list, slots: drawSlots(&random).slots)
         }
     }
 
     private func drawPull(_ random: inout FuzzRandom) -> PullRequest {
         PullRequest(
-            slots: Array(Self.slots.prefix(1 + Int(random.next() % 4))), bucket: Int(random.next() % UInt64(BucketIndex.perSlot)),
-            isBucketOnly: random.next() % 4 == 0)
+            slots: Array(Self.slots.prefix(1 + Int(random.next() % 4))),
+            bucket: Int(random.next() % UInt64(BucketIndex.perSlot)),
+            isBucketOnly: random.next() % 4 == 0
+        )
     }
 
     /// The store of one peer.
@@ -280,7 +349,9 @@ struct SlotsFuzz {
             return Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: random.next()))
         }
 
-        static func accepts(_ stamp: Stamp) -> Bool { stamp.milliseconds <= start + 1_000 }
+        static func accepts(_ stamp: Stamp) -> Bool {
+            stamp.milliseconds <= start + 1_000
+        }
 
         static func hash(_ key: UnsafeRawBufferPointer) -> UInt64 {
             // The first byte selects the slot and the bucket.
@@ -289,19 +360,26 @@ struct SlotsFuzz {
 
         var context: BatchContext {
             BatchContext(
-                cache: { $0.elementsEqual(Self.name) ? cache : nil }, isReplica: { slots.contains($1) }, hash: { Self.hash($1) },
-                accepts: { Self.accepts($0) }, now: now, evictsUnknownCaches: true)
+                cache: { $0.elementsEqual(Self.name) ? cache : nil },
+                isReplica: { slots.contains($1) },
+                hash: { Self.hash($1) },
+                accepts: { Self.accepts($0) },
+                now: now,
+                evictsUnknownCaches: true
+            )
         }
 
         func write(_ random: inout FuzzRandom) {
-            let key = [UInt8(truncatingIfNeeded: random.next()), UInt8(random.next() % 4)], stamp = Self.stamp(&random)
+            let key = [UInt8(truncatingIfNeeded: random.next()), UInt8(random.next() % 4)]
+            let stamp = Self.stamp(&random)
             guard Self.accepts(stamp) else { return }
             let id = KeyID(hash: key.withUnsafeBytes { Self.hash($0) }, cache: cache)
             switch random.next() % 4 {
             case 0:
                 let keep = Tick(milliseconds: start + 100_000)
                 key.withUnsafeBytes { _ = store.applyTombstone(id, $0.bytes, stamp: stamp, keepUntil: keep, now: now) }
-            case 1: store.raiseWatermark(of: id.bucket, to: stamp)
+            case 1:
+                store.raiseWatermark(of: id.bucket, to: stamp)
             default:
                 let value = [UInt8](repeating: 1, count: Int(random.next() % 20_000))
                 key.withUnsafeBytes { key in

@@ -34,14 +34,22 @@ struct ApplicationCaches: Sendable {
         guard words.count >= 2 else { return nil }
         let key = words[1]
         switch (words[0], words.count) {
-        case ("get", 3) where key.hasPrefix("session"): return answer(for: try await sessions.get(key))
-        case ("get", 3) where key.hasPrefix("counter"): return answer(for: try await counters.get(key))
-        case ("get", 3) where key.hasPrefix("row"): return answer(for: try await rows.get(key))
-        case ("get", 3) where key.hasPrefix("price"): return answer(for: try await prices.get(key))
-        case ("set", 4) where key.hasPrefix("price"): try await prices.set(key, words[2])
-        case ("set", 4) where key.hasPrefix("session"): try await sessions.set(key, words[2])
-        case ("remove", 3) where key.hasPrefix("session"): try await sessions.remove(key)
-        case ("invalidate", 3) where key.hasPrefix("row"): await rows.invalidate(key)
+        case ("get", 3) where key.hasPrefix("session"):
+            return answer(for: try await sessions.get(key))
+        case ("get", 3) where key.hasPrefix("counter"):
+            return answer(for: try await counters.get(key))
+        case ("get", 3) where key.hasPrefix("row"):
+            return answer(for: try await rows.get(key))
+        case ("get", 3) where key.hasPrefix("price"):
+            return answer(for: try await prices.get(key))
+        case ("set", 4) where key.hasPrefix("price"):
+            try await prices.set(key, words[2])
+        case ("set", 4) where key.hasPrefix("session"):
+            try await sessions.set(key, words[2])
+        case ("remove", 3) where key.hasPrefix("session"):
+            try await sessions.remove(key)
+        case ("invalidate", 3) where key.hasPrefix("row"):
+            await rows.invalidate(key)
         case ("increment", 3) where key.hasPrefix("counter"):
             let count = try await counters.update(key) { (count: inout Int?) -> Int? in
                 count = (count ?? 0) + 1
@@ -54,10 +62,13 @@ struct ApplicationCaches: Sendable {
         case ("replication", 2):
             let snapshot = peer.snapshot()
             return "ok \(snapshot.placementDigest) \(snapshot.slotsUnsettled + snapshot.slotsOwed + snapshot.slotsDirty)"
-        default: return nil
+        default:
+            return nil
         }
         return "ok"
     }
 
-    private func answer(for value: (some CustomStringConvertible)?) -> String { value.map { "ok \($0)" } ?? "miss" }
+    private func answer(for value: (some CustomStringConvertible)?) -> String {
+        value.map { "ok \($0)" } ?? "miss"
+    }
 }

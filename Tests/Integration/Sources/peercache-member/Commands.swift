@@ -55,29 +55,48 @@ struct Commands: Sendable {
 
     private func answer(_ words: [String]) async -> String {
         do {
-            if let answer = try await application.answer(words) { return answer }
-            if let answer = try await derived.answer(words) { return answer }
-            if let answer = try await decoding?.answer(words) { return answer }
-            if let answer = try await renewing?.answer(words) { return answer }
-            if let answer = try await CoordinationCommands(peer: peer).answer(words) { return answer }
+            if let answer = try await application.answer(words) {
+                return answer
+            }
+            if let answer = try await derived.answer(words) {
+                return answer
+            }
+            if let answer = try await decoding?.answer(words) {
+                return answer
+            }
+            if let answer = try await renewing?.answer(words) {
+                return answer
+            }
+            if let answer = try await CoordinationCommands(peer: peer).answer(words) {
+                return answer
+            }
             switch (words[0], words.count) {
             case ("set", 4) where Int(words[2]).map { $0 % 2 == 1 } == true:
                 try await cache(words[1]).set(words[1], words[2], tags: ["odd"])
-            case ("set", 4): try await cache(words[1]).set(words[1], words[2])
-            case ("tag", 5): try await cache(words[1]).set(words[1], words[2], tags: (0..<(Int(words[3]) ?? 0)).map { "t\($0)" })
-            case ("untag", 4): try await cache(words[1]).removeAll(tagged: words[2])
-            case ("remove", 3): try await cache(words[1]).remove(words[1])
-            case ("get", 3): return try await cache(words[1]).get(words[1]).map { "ok \($0)" } ?? "miss"
-            case ("address", 2): return "ok \(peer.address ?? "")"
+            case ("set", 4):
+                try await cache(words[1]).set(words[1], words[2])
+            case ("tag", 5):
+                try await cache(words[1]).set(words[1], words[2], tags: (0..<(Int(words[3]) ?? 0)).map { "t\($0)" })
+            case ("untag", 4):
+                try await cache(words[1]).removeAll(tagged: words[2])
+            case ("remove", 3):
+                try await cache(words[1]).remove(words[1])
+            case ("get", 3):
+                return try await cache(words[1]).get(words[1]).map { "ok \($0)" } ?? "miss"
+            case ("address", 2):
+                return "ok \(peer.address ?? "")"
             case ("state", 2):
                 let snapshot = peer.snapshot()
                 return "ok \(snapshot.memberCount) \(snapshot.slotsSilent) \(peer.readiness.reasons.joined(separator: "; "))"
-            default: return "failed unknownCommand"
+            default:
+                return "failed unknownCommand"
             }
             return "ok"
         } catch let error as PeerCacheError {
             return error.code == .indeterminate ? "indeterminate" : "failed \(error.code)"
-        } catch { return "failed \(type(of: error))" }
+        } catch {
+            return "failed \(type(of: error))"
+        }
     }
 
     private func cache(_ key: String) -> Cache<String, String> {

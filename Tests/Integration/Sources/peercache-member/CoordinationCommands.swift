@@ -25,10 +25,13 @@ struct CoordinationCommands: Sendable {
             let decision = await limiter.take(words[1])
             return "ok \(!decision.isAllowed ? 0 : decision.isLocal ? 2 : 1)"
         #if !RELEASED
-        case ("refund", 3): return await limiter.refund(words[1]) ? "ok" : "indeterminate"
-        case ("reset", 3): return await limiter.reset(words[1]) ? "ok" : "indeterminate"
+        case ("refund", 3):
+            return await limiter.refund(words[1]) ? "ok" : "indeterminate"
+        case ("reset", 3):
+            return await limiter.reset(words[1]) ? "ok" : "indeterminate"
         #endif
-        case ("claim", 3): return try await peer.claim(words[1], for: .hours(1)) ? "ok 1" : "ok 0"
+        case ("claim", 3):
+            return try await peer.claim(words[1], for: .hours(1)) ? "ok 1" : "ok 0"
         case ("publish", 3):
             guard let number = Int(words[1].dropFirst("feed-".count)) else { return nil }
             return await feed.publish(number, to: "all") ? "ok" : "failed notRunning"
@@ -39,7 +42,8 @@ struct CoordinationCommands: Sendable {
             subscribe()
             runSingleton()
             return "ok"
-        default: return nil
+        default:
+            return nil
         }
     }
 
@@ -66,7 +70,13 @@ struct CoordinationCommands: Sendable {
         let events = feed.subscribe(to: "all")
         report("subscribed")
         Task {
-            for await event in events { if case .message(let number) = event { report("message", number) } else { report("missed") } }
+            for await event in events {
+                if case .message(let number) = event {
+                    report("message", number)
+                } else {
+                    report("missed")
+                }
+            }
         }
     }
 

@@ -32,16 +32,22 @@ struct DecodingCaches: Sendable {
         let key = words[1]
         guard let name = key.split(separator: "-").first, let cache = caches[String(name)] else { return nil }
         switch words[0] {
-        case "get": return try await cache.get(key).map { "ok \($0.rawValue)" } ?? "miss"
+        case "get":
+            return try await cache.get(key).map { "ok \($0.rawValue)" } ?? "miss"
         case "set":
-            guard let value = ChangingValue(rawValue: words[2]) else { return "failed unknownValue" }
+            guard let value = ChangingValue(rawValue: words[2]) else {
+                return "failed unknownValue"
+            }
             try await cache.set(key, value)
-        case "remove": try await cache.remove(key)
-        case "owner": return try await cache.explain(key).owner.map { "ok \($0)" } ?? "miss"
+        case "remove":
+            try await cache.remove(key)
+        case "owner":
+            return try await cache.explain(key).owner.map { "ok \($0)" } ?? "miss"
         case "loss":
             guard let loss = try await cache.explain(key).lastEvent?.loss else { return "miss" }
             return "ok \(loss)"
-        default: return nil
+        default:
+            return nil
         }
         return "ok"
     }

@@ -25,14 +25,16 @@ struct DerivedCaches: Sendable {
             try await Task.sleep(for: .milliseconds(20))  // Gives invalidations time to race with the build.
             return fragment
         }
-        (self.peer, self.items) = (peer, items)
+        self.peer = peer
+        self.items = items
     }
 
     /// Runs a command and returns its answer, or returns nil if the command is not one of those listed above.
     func answer(_ words: [String]) async throws -> String? {
         guard words.count == 3, words[1].hasPrefix("page") else { return nil }
         switch words[0] {
-        case "get": return try await pages.get(words[1]).map { "ok \($0)" } ?? "miss"
+        case "get":
+            return try await pages.get(words[1]).map { "ok \($0)" } ?? "miss"
         case "invalidate":
             await items.invalidate(words[1])
             return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
@@ -41,7 +43,8 @@ struct DerivedCaches: Sendable {
             await items.invalidateAll()
             return peer.snapshot().invalidationsWaiting == 0 ? "ok" : "indeterminate"
         #endif
-        default: return nil
+        default:
+            return nil
         }
     }
 }

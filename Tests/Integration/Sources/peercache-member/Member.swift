@@ -33,10 +33,14 @@ import UnixSignals
         configuration.logger.logLevel = .critical
         // On a machine that builds and tests at the same time, quorum operations may need more than the default timeout.
         let timeout = ProcessInfo.processInfo.environment["PEERCACHE_REQUEST_TIMEOUT"].flatMap { Int($0) }
-        if let timeout { configuration.requestTimeout = .seconds(timeout) }
+        if let timeout {
+            configuration.requestTimeout = .seconds(timeout)
+        }
         let advertised = arguments.count > 4 ? Int(arguments[4]) : nil
         if let advertised {
-            if advertised > 0 { configuration.advertise = .init(host: configuration.bind.host, port: advertised) }
+            if advertised > 0 {
+                configuration.advertise = .init(host: configuration.bind.host, port: advertised)
+            }
             configuration.minimumPeers = 3
         }
         let peer = try CachePeer(configuration: configuration)
@@ -45,8 +49,14 @@ import UnixSignals
         let services = ServiceGroup(services: makeServices(peer), gracefulShutdownSignals: [.sigterm], logger: configuration.logger)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await services.run() }
-            group.addTask { for await event in events { try print(Line(event)) } }
-            while peer.address == nil { try await Task.sleep(for: .milliseconds(2)) }
+            group.addTask {
+                for await event in events {
+                    try print(Line(event))
+                }
+            }
+            while peer.address == nil {
+                try await Task.sleep(for: .milliseconds(2))
+            }
             try print(Line(time: now, kind: "listens", peer: peer.id, detail: peer.address ?? ""))
             try await group.next()
             group.cancelAll()
@@ -69,7 +79,9 @@ import UnixSignals
     /// Executes commands from standard input, and exits the process when the input closes.
     private static func readInput(_ commands: Commands?) {
         Thread.detachNewThread {
-            while let line = readLine() { commands?.start(line) }
+            while let line = readLine() {
+                commands?.start(line)
+            }
             exit(0)
         }
     }
@@ -89,15 +101,24 @@ extension Line {
     init(_ event: PeerEvent) {
         let (kind, peer, detail): (String, String, String) =
             switch event {
-            case .joined(let member): ("joined", member.id, member.address)
-            case .suspected(let id): ("suspected", id, "")
-            case .refuted(let id): ("refuted", id, "")
-            case .updated(let member): ("updated", member.id, member.address)
-            case .leaving(let id): ("leaving", id, "")
-            case .left(let id): ("left", id, "")
-            case .dead(let id, let cause): ("dead", id, cause.rawValue)
-            case .foreignPeer(let address, let reason): ("foreignPeer", address, reason)
-            default: ("\(event)", "", "")
+            case .joined(let member):
+                ("joined", member.id, member.address)
+            case .suspected(let id):
+                ("suspected", id, "")
+            case .refuted(let id):
+                ("refuted", id, "")
+            case .updated(let member):
+                ("updated", member.id, member.address)
+            case .leaving(let id):
+                ("leaving", id, "")
+            case .left(let id):
+                ("left", id, "")
+            case .dead(let id, let cause):
+                ("dead", id, cause.rawValue)
+            case .foreignPeer(let address, let reason):
+                ("foreignPeer", address, reason)
+            default:
+                ("\(event)", "", "")
             }
         self.init(time: now, kind: kind, peer: peer, detail: detail)
     }

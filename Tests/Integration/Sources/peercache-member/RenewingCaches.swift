@@ -39,9 +39,12 @@ struct RenewingCaches: Sendable {
         let key = words[1]
         guard let name = key.split(separator: "-").first, let cache = caches[String(name)] else { return nil }
         switch words[0] {
-        case "get": return try await cache.get(key).map { "ok \($0)" } ?? "miss"
-        case "owner": return try await cache.explain(key).owner.map { "ok \($0)" } ?? "miss"
-        default: return nil
+        case "get":
+            return try await cache.get(key).map { "ok \($0)" } ?? "miss"
+        case "owner":
+            return try await cache.explain(key).owner.map { "ok \($0)" } ?? "miss"
+        default:
+            return nil
         }
     }
 }

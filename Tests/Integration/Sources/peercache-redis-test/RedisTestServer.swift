@@ -9,10 +9,12 @@ import PeerCacheRedis
 ///     peercache-redis-test [PEERS] [PASSWORD]
 @main enum RedisTestServer {
     static func main() async throws {
-        let arguments = CommandLine.arguments.dropFirst(), count = arguments.first.flatMap { Int($0) } ?? 1
+        let arguments = CommandLine.arguments.dropFirst()
+        let count = arguments.first.flatMap { Int($0) } ?? 1
         var logger = Logger(label: "test")
         logger.logLevel = .error
-        var peers: [CachePeer] = [], ports: [RedisPort] = []
+        var peers: [CachePeer] = []
+        var ports: [RedisPort] = []
         try await withThrowingTaskGroup(of: Void.self) { group in
             for _ in 0..<count {
                 var configuration = CachePeerConfiguration(cluster: "redis-clients")
@@ -24,7 +26,9 @@ import PeerCacheRedis
                 let port = try RedisPort(peer, port: 0, password: arguments.dropFirst().first)
                 group.addTask { try await peer.run() }
                 group.addTask { try await port.run() }
-                while peer.address == nil || port.address == nil { try await Task.sleep(for: .milliseconds(5)) }
+                while peer.address == nil || port.address == nil {
+                    try await Task.sleep(for: .milliseconds(5))
+                }
                 peers.append(peer)
                 ports.append(port)
             }

@@ -15,24 +15,36 @@ final class ChaosCluster: Sendable {
     private let counts = Lock<[String: Int]>([:])
     private let log = Lock<[String]>([])  // Timestamped kills and stops. The test's duration bounds its size.
 
-    init(of count: Int, seed: UInt64) { proxies = (0..<count).map { ChaosProxy(seed: seed &+ UInt64($0)) } }
+    init(of count: Int, seed: UInt64) {
+        proxies = (0..<count).map { ChaosProxy(seed: seed &+ UInt64($0)) }
+    }
 
     func start() async throws {
-        for proxy in proxies { try await proxy.start() }
+        for proxy in proxies {
+            try await proxy.start()
+        }
         // Start all members concurrently, because each membership change costs a round of messages among the voters.
         let started = try await withThrowingTaskGroup(of: (Int, MemberProcess).self) { group in
-            for seat in proxies.indices { group.addTask { (seat, try await self.makeMember(seat)) } }
+            for seat in proxies.indices {
+                group.addTask { (seat, try await self.makeMember(seat)) }
+            }
             return try await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
         }
         members.withLock { $0 = proxies.indices.compactMap { started[$0] } }
     }
 
     func end() {
-        for member in members.withLock({ $0 }) { member.end() }
-        for proxy in proxies { proxy.end() }
+        for member in members.withLock({ $0 }) {
+            member.end()
+        }
+        for proxy in proxies {
+            proxy.end()
+        }
     }
 
-    func member(_ seat: Int) -> MemberProcess? { members.withLock { $0.indices.contains(seat) ? $0[seat] : nil } }
+    func member(_ seat: Int) -> MemberProcess? {
+        members.withLock { $0.indices.contains(seat) ? $0[seat] : nil }
+    }
 
     var summary: String {
         counts.withLock(\.self).sorted { $0.key < $1.key }.map { "\($0.value) \($0.key)" }.joined(separator: ", ")
@@ -46,7 +58,9 @@ final class ChaosCluster: Sendable {
         proxies[seat].forward(to: port)
         let seeds = proxies.indices.filter { $0 != seat }.map { "127.0.0.1:\(proxies[$0].port)" }
         let member = try MemberProcess("c\(seat)", at: "127.0.0.1:\(port)", seeds: seeds, advertised: proxies[seat].port)
-        do { try await eventually("\(member.name) listens") { !member.address.isEmpty } } catch {
+        do {
+            try await eventually("\(member.name) listens") { !member.address.isEmpty }
+        } catch {
             member.end()
             throw error
         }
@@ -59,7 +73,9 @@ final class ChaosCluster: Sendable {
         do {
             try await eventually("all \(all.count) members are voting", seconds: 45) {
                 states = []
-                for member in all { states.append(await member.execute("state") ?? []) }
+                for member in all {
+                    states.append(await member.execute("state") ?? [])
+                }
                 return states.allSatisfy { $0.prefix(3) == ["ok", "\(all.count)", "0"] }
             }
         } catch let error as TimeoutError {
@@ -93,19 +109,26 @@ final class ChaosCluster: Sendable {
             group.addTask { try await self.repeatedly(until: end, pause: 300...2_000, seed: seed &+ 2) { try await self.stopOne(&$0) } }
             group.addTask {
                 try await self.repeatedly(until: end, pause: 50...600, seed: seed &+ 3) { self.disruptRandomProxy(&$0) }
-                for proxy in self.proxies { proxy.stopFaults() }
+                for proxy in self.proxies {
+                    proxy.stopFaults()
+                }
             }
             try await group.waitForAll()
         }
     }
 
     private func repeatedly(
-        until end: ContinuousClock.Instant, pause: ClosedRange<Int>, seed: UInt64, _ body: (inout SeededRandom) async throws -> Void
+        until end: ContinuousClock.Instant,
+        pause: ClosedRange<Int>,
+        seed: UInt64,
+        _ body: (inout SeededRandom) async throws -> Void
     ) async throws {
         var random = SeededRandom(seed: seed)
         while true {
             try await Task.sleep(for: .milliseconds(Int.random(in: pause, using: &random)))
-            if ContinuousClock.now >= end { return }
+            if ContinuousClock.now >= end {
+                return
+            }
             try await body(&random)
         }
     }
@@ -148,7 +171,9 @@ final class ChaosCluster: Sendable {
 
     private func count(_ what: String, _ seat: Int? = nil) {
         counts.withLock { $0[what, default: 0] += 1 }
-        if let seat { log.withLock { $0.append("\(Int64(secondsNow * 1_000)) \(what) of seat \(seat)") } }
+        if let seat {
+            log.withLock { $0.append("\(Int64(secondsNow * 1_000)) \(what) of seat \(seat)") }
+        }
     }
 
     /// The log of kills and stops, with times in milliseconds since 1970.
@@ -157,10 +182,14 @@ final class ChaosCluster: Sendable {
     private func claim(_ random: inout SeededRandom) -> Int? {
         faultySeats.withLock { faulty in
             let seat = proxies.indices.filter { !faulty.contains($0) }.randomElement(using: &random)
-            if let seat { faulty.insert(seat) }
+            if let seat {
+                faulty.insert(seat)
+            }
             return seat
         }
     }
 
-    private func release(_ seat: Int) { faultySeats.withLock { _ = $0.remove(seat) } }
+    private func release(_ seat: Int) {
+        faultySeats.withLock { _ = $0.remove(seat) }
+    }
 }

@@ -17,7 +17,9 @@ final class ChaosProxy: Sendable {
 
     private let state: Lock<State>
 
-    init(seed: UInt64) { state = Lock(State(random: SeededRandom(seed: seed))) }
+    init(seed: UInt64) {
+        state = Lock(State(random: SeededRandom(seed: seed)))
+    }
 
     /// Starts listening on an ephemeral port.
     func start() async throws {
@@ -32,7 +34,9 @@ final class ChaosProxy: Sendable {
     var port: Int { state.withLock { $0.listener?.localAddress?.port ?? 0 } }
 
     /// Sets the destination port for new connections.
-    func forward(to port: Int) { state.withLock { $0.target = port } }
+    func forward(to port: Int) {
+        state.withLock { $0.target = port }
+    }
 
     func end() {
         state.withLock { $0.listener }?.close(promise: nil)
@@ -41,13 +45,21 @@ final class ChaosProxy: Sendable {
 
     // MARK: Faults
 
-    func cut() { for channel in state.withLock(\.channels) { channel.close(promise: nil) } }
+    func cut() {
+        for channel in state.withLock(\.channels) {
+            channel.close(promise: nil)
+        }
+    }
 
     /// Shuts down the output of a random channel, so that its remote end reads EOF.
-    func halfClose() { state.withLock { $0.channels.randomElement(using: &$0.random) }?.close(mode: .output, promise: nil) }
+    func halfClose() {
+        state.withLock { $0.channels.randomElement(using: &$0.random) }?.close(mode: .output, promise: nil)
+    }
 
     /// Holds back all traffic that arrives during the given time.
-    func hold(milliseconds: Int64) { state.withLock { $0.delayedUntil = .now() + .milliseconds(milliseconds) } }
+    func hold(milliseconds: Int64) {
+        state.withLock { $0.delayedUntil = .now() + .milliseconds(milliseconds) }
+    }
 
     /// Stops delaying and holding back traffic.
     func stopFaults() {
@@ -92,7 +104,10 @@ private final class Forwarder: ChannelInboundHandler {
     /// order.
     private var last = NIODeadline.uptimeNanoseconds(0)
 
-    init(_ proxy: ChaosProxy, to other: any Channel) { (self.proxy, self.other) = (proxy, other) }
+    init(_ proxy: ChaosProxy, to other: any Channel) {
+        self.proxy = proxy
+        self.other = other
+    }
 
     private func pass(_ context: ChannelHandlerContext, _ action: @escaping @Sendable (any Channel) -> Void) {
         last = max(last + .nanoseconds(1), proxy.due())
@@ -105,10 +120,16 @@ private final class Forwarder: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if case ChannelEvent.inputClosed = event { pass(context) { $0.close(mode: .output, promise: nil) } }
+        if case ChannelEvent.inputClosed = event {
+            pass(context) { $0.close(mode: .output, promise: nil) }
+        }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { pass(context) { $0.close(promise: nil) } }
+    func channelInactive(context: ChannelHandlerContext) {
+        pass(context) { $0.close(promise: nil) }
+    }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.close(promise: nil)
+    }
 }

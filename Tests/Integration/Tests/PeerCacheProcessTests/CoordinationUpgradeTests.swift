@@ -69,7 +69,10 @@ struct CoordinationUpgradeTests {
 
     /// Uses up a key's limit, and expects that exactly `count` requests are allowed.
     private func expectRemaining(
-        _ count: Int, of key: String, at member: MemberProcess, sourceLocation: SourceLocation = #_sourceLocation
+        _ count: Int,
+        of key: String,
+        at member: MemberProcess,
+        sourceLocation: SourceLocation = #_sourceLocation
     ) async {
         for attempt in 0...count {
             let expected = ["ok", attempt < count ? "1" : "0"]

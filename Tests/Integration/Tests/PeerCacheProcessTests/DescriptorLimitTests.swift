@@ -52,8 +52,14 @@ import Testing
         #expect(!limited.text.contains(Self.warning))
 
         var clients: [RedisConnection] = []
-        for _ in try descriptors(of: limited).count..<Self.limit * 90 / 100 { clients.append(try await limited.connect()) }
-        defer { for client in clients { client.close() } }
+        for _ in try descriptors(of: limited).count..<Self.limit * 90 / 100 {
+            clients.append(try await limited.connect())
+        }
+        defer {
+            for client in clients {
+                client.close()
+            }
+        }
         try await eventually("the node warns") { limited.text.contains(Self.warning) }
         #expect(limited.text.contains("peercache.limit=\(Self.limit)"))
         try await eventually("the second descriptors are closed") { try duplicatedSockets(of: limited) == 0 }
@@ -61,9 +67,13 @@ import Testing
         // Close a few clients to free low descriptor numbers for the next connection. The process stays near its file limit.
         var ping = RedisCommands()
         ping.append("PING")
-        for client in clients { _ = try await client.send(ping) }  // A reply shows that the node has accepted the connection.
+        for client in clients {
+            _ = try await client.send(ping)
+        }  // A reply shows that the node has accepted the connection.
         let openCount = try descriptors(of: limited).count
-        for client in clients.prefix(4) { client.close() }
+        for client in clients.prefix(4) {
+            client.close()
+        }
         try await eventually("the node closes those connections") { try descriptors(of: limited).count <= openCount - 4 }
 
         let third = try NodeProcess(["--peers", seed])

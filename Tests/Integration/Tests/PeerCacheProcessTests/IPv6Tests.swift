@@ -19,7 +19,9 @@ struct IPv6Tests {
         }
 
         deinit {
-            for member in members { member.end() }
+            for member in members {
+                member.end()
+            }
             network.remove()
             try? FileManager.default.removeItem(at: folder)
         }
@@ -27,7 +29,9 @@ struct IPv6Tests {
         /// Makes the name `peers` resolve to these hosts. The file is overwritten in place, because it is bind-mounted.
         func publish(hosts: [Int]) throws {
             let file = folder.appending(path: "hosts").path
-            if !FileManager.default.fileExists(atPath: file) { try Data().write(to: URL(fileURLWithPath: file)) }
+            if !FileManager.default.fileExists(atPath: file) {
+                try Data().write(to: URL(fileURLWithPath: file))
+            }
             let handle = try #require(FileHandle(forWritingAtPath: file))
             try handle.write(contentsOf: Data(hosts.map { "\(network.address($0)) peers\n" }.joined().utf8))
             try handle.close()
@@ -38,8 +42,13 @@ struct IPv6Tests {
             // `ip netns exec` gives the process its own mount namespace.
             let mounts = #"mount --bind "$0/hosts" /etc/hosts && mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf && exec "$@""#
             let member = try MemberProcess(
-                "h\(members.count)", at: ":::7600", seeds: seeds, advertised: 0, namespace: network.namespace(members.count),
-                launcher: ["sh", "-c", mounts, folder.path])
+                "h\(members.count)",
+                at: ":::7600",
+                seeds: seeds,
+                advertised: 0,
+                namespace: network.namespace(members.count),
+                launcher: ["sh", "-c", mounts, folder.path]
+            )
             members.append(member)
             try await eventually("\(member.name) listens") { !member.address.isEmpty }
             return member
@@ -64,7 +73,9 @@ struct IPv6Tests {
     @Test(arguments: [true, false]) func clusterFormsOnIPv6OnlyHostsWhileDNSIsEmpty(hasDefaultRoute: Bool) async throws {
         let cluster = try Cluster(.ipv6)
         for host in 0..<3 {
-            if hasDefaultRoute { try cluster.network.addDefaultRoute(host) }
+            if hasDefaultRoute {
+                try cluster.network.addDefaultRoute(host)
+            }
             #expect(try await cluster.start(seeds: ["peers:7600"]).address == cluster.network.endpoint(host))
         }
         try cluster.publish(hosts: [0])
@@ -79,7 +90,9 @@ struct IPv6Tests {
         #expect(first.address == "172.19.0.2:7600")
         try cluster.publish(hosts: [0])
         try await eventually("the address is replaced") { await first.execute("address") == ["ok", cluster.network.endpoint(0)] }
-        for _ in 1..<3 { try await cluster.start(seeds: ["peers:7600"]) }
+        for _ in 1..<3 {
+            try await cluster.start(seeds: ["peers:7600"])
+        }
         try await cluster.expectWorkingCluster()
     }
 
@@ -88,7 +101,9 @@ struct IPv6Tests {
         let cluster = try Cluster(family)
         try cluster.network.addIsolatedDefaultRoute(0, from: "172.19.0.2")
         #expect(try await cluster.start(seeds: []).address == "172.19.0.2:7600")
-        for _ in 1..<3 { try await cluster.start(seeds: [cluster.network.endpoint(0)]) }
+        for _ in 1..<3 {
+            try await cluster.start(seeds: [cluster.network.endpoint(0)])
+        }
         try await cluster.expectWorkingCluster()
     }
 }

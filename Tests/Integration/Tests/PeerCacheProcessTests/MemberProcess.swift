@@ -23,7 +23,9 @@ final class MemberProcess: @unchecked Sendable {
 
     /// Mirrors `Scenario` in `peercache-member`.
     enum Scenario: String {
-        case decoding, renewal, shutdown
+        case decoding
+        case renewal
+        case shutdown
     }
 
     let name: String
@@ -51,9 +53,17 @@ final class MemberProcess: @unchecked Sendable {
     ///   - database: The folder from which the loaders read.
     ///   - scenario: Selects additional caches or services.
     init(
-        _ name: String, at address: String = "127.0.0.1:0", seeds: [String] = [], advertised: Int? = nil, namespace: String? = nil,
-        launcher: [String] = [], program: String = "peercache-member", clock: ShiftedClock? = nil, timeout: Int? = nil,
-        database: URL? = nil, scenario: Scenario? = nil
+        _ name: String,
+        at address: String = "127.0.0.1:0",
+        seeds: [String] = [],
+        advertised: Int? = nil,
+        namespace: String? = nil,
+        launcher: [String] = [],
+        program: String = "peercache-member",
+        clock: ShiftedClock? = nil,
+        timeout: Int? = nil,
+        database: URL? = nil,
+        scenario: Scenario? = nil
     ) throws {
         self.name = name
         let program = Programs.url(of: program)
@@ -66,8 +76,12 @@ final class MemberProcess: @unchecked Sendable {
             process.arguments = arguments
         }
         var environment = ProcessInfo.processInfo.environment
-        if let clock { environment.merge(clock.environment) { $1 } }
-        if let timeout { environment["PEERCACHE_REQUEST_TIMEOUT"] = "\(timeout)" }
+        if let clock {
+            environment.merge(clock.environment) { $1 }
+        }
+        if let timeout {
+            environment["PEERCACHE_REQUEST_TIMEOUT"] = "\(timeout)"
+        }
         if let database {
             environment["PEERCACHE_DATABASE"] = database.path
         }
@@ -75,7 +89,8 @@ final class MemberProcess: @unchecked Sendable {
         process.environment = environment
         process.standardInput = input
         process.standardOutput = output
-        let (handle, reader) = (output.fileHandleForReading, Unchecked(self))
+        let handle = output.fileHandleForReading
+        let reader = Unchecked(self)
         try process.runSerialized()
         Thread.detachNewThread {
             var rest = Data()
@@ -92,16 +107,25 @@ final class MemberProcess: @unchecked Sendable {
 
     private struct Unchecked: @unchecked Sendable {
         weak var member: MemberProcess?
-        init(_ member: MemberProcess) { self.member = member }
+
+        init(_ member: MemberProcess) {
+            self.member = member
+        }
     }
 
-    deinit { end() }
+    deinit {
+        end()
+    }
 
     private func handleOutputLine(_ data: Data) {
-        if let line = try? JSONDecoder().decode(Line.self, from: data) { return lines.withLock { $0.append(line) } }
+        if let line = try? JSONDecoder().decode(Line.self, from: data) {
+            return lines.withLock { $0.append(line) }
+        }
         let words = String(decoding: data, as: UTF8.self).split(separator: " ").map(String.init)
         guard let id = words.first else { return }
-        guard id != "!" else { return handleReport(words) }
+        guard id != "!" else {
+            return handleReport(words)
+        }
         pendingCommands.withLock { $0.open.removeValue(forKey: id) }?.resume(returning: Array(words.dropFirst()))
     }
 
@@ -112,19 +136,25 @@ final class MemberProcess: @unchecked Sendable {
         firstReports.withLock { $0[kind] = $0[kind] ?? report }
     }
 
-    func firstReport(_ kind: String) -> Report? { firstReports.withLock { $0[kind] } }
+    func firstReport(_ kind: String) -> Report? {
+        firstReports.withLock { $0[kind] }
+    }
 
     /// Sends a command and returns the words of the response, or nil if the process exits first.
     func execute(_ command: String) async -> [String]? {
         await withCheckedContinuation { continuation in
             let id = pendingCommands.withLock { questions -> String? in
-                if questions.isOver { return nil }
+                if questions.isOver {
+                    return nil
+                }
                 questions.sentCount += 1
                 let id = "#\(questions.sentCount)"
                 questions.open[id] = continuation
                 return id
             }
-            guard let id else { return continuation.resume(returning: nil) }
+            guard let id else {
+                return continuation.resume(returning: nil)
+            }
             // This write fails if the process has exited. The error can be ignored, because the pending command then returns nil.
             try? input.fileHandleForWriting.write(contentsOf: Data("\(command) \(id)\n".utf8))
         }
@@ -139,7 +169,9 @@ final class MemberProcess: @unchecked Sendable {
             defer { pending.open = [:] }
             return Array(pending.open.values)
         }
-        for continuation in open { continuation.resume(returning: nil) }
+        for continuation in open {
+            continuation.resume(returning: nil)
+        }
     }
 
     var all: [Line] { lines.withLock { $0 } }
@@ -153,9 +185,12 @@ final class MemberProcess: @unchecked Sendable {
         var present: Set<String> = []
         for line in all {
             switch line.kind {
-            case "joined": present.insert(line.peer)
-            case "left", "dead", "leaving": present.remove(line.peer)
-            default: break
+            case "joined":
+                present.insert(line.peer)
+            case "left", "dead", "leaving":
+                present.remove(line.peer)
+            default:
+                break
             }
         }
         return present
@@ -166,7 +201,9 @@ final class MemberProcess: @unchecked Sendable {
         all.first { $0.kind == kind && $0.peer == peer && $0.time >= time }?.time
     }
 
-    func signal(_ number: Int32) { kill(process.processIdentifier, number) }
+    func signal(_ number: Int32) {
+        kill(process.processIdentifier, number)
+    }
 
     var isRunning: Bool { process.isRunning }
 
@@ -195,7 +232,9 @@ extension Process {
     ///
     /// Foundation detects that a child has exited when a socket that the child holds is closed. If children A and B start concurrently, B
     /// can inherit A's socket. Waiting for A then blocks until B exits too, so a test that kills its members one by one would hang.
-    func runSerialized() throws { try Self.launches.withLock { _ in try run() } }
+    func runSerialized() throws {
+        try Self.launches.withLock { _ in try run() }
+    }
 }
 
 /// The current time in seconds since 1970, which is the format that member processes print.
@@ -209,7 +248,9 @@ struct TimeoutError: Error, CustomStringConvertible {
 func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws -> Bool) async throws {
     let deadline = ContinuousClock.now + .seconds(seconds)
     while ContinuousClock.now < deadline {
-        if try await condition() { return }
+        if try await condition() {
+            return
+        }
         try await Task.sleep(for: .milliseconds(10))
     }
     throw TimeoutError(description: "Timed out after \(seconds) s waiting until: \(what)")
@@ -218,10 +259,16 @@ func eventually(_ what: String, seconds: Int = 30, _ condition: () async throws 
 /// Starts a cluster of processes, waits until they all know each other, and runs `body`. The processes are killed before this returns.
 func withMembers(_ count: Int, _ body: ([MemberProcess]) async throws -> Void) async throws {
     var members: [MemberProcess] = []
-    defer { for member in members { member.end() } }
+    defer {
+        for member in members {
+            member.end()
+        }
+    }
     for number in 0..<count {
         members.append(try MemberProcess("m\(number)", seeds: members.first.map { [$0.address] } ?? []))
-        if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
+        if number == 0 {
+            try await eventually("the first member is listening") { !members[0].address.isEmpty }
+        }
     }
     try await expectConvergedViews(members, "all members know each other")
     try await body(members)

@@ -6,16 +6,25 @@ import Synchronization
 final class Network {
     /// The reason why this machine cannot create a network, or nil if it can.
     static var unavailabilityReason: String? {
-        if getuid() != 0 { return "not root" }
-        if !run("ip", "netns", "list") { return "ip is not available" }
-        if !run("nft", "list", "ruleset") { return "nft is not available" }
+        if getuid() != 0 {
+            return "not root"
+        }
+        if !run("ip", "netns", "list") {
+            return "ip is not available"
+        }
+        if !run("nft", "list", "ruleset") {
+            return "nft is not available"
+        }
         let name = "pcx\(getpid())"
         defer { run("ip", "netns", "del", name) }
         return run("ip", "netns", "add", name) ? nil : "network namespaces are not permitted"
     }
 
     /// The IP version of a network. The hosts cannot reach each other over the other version.
-    enum Family { case ipv4, ipv6 }
+    enum Family {
+        case ipv4
+        case ipv6
+    }
 
     let count: Int
     private let family: Family
@@ -25,7 +34,9 @@ final class Network {
     private var bridge: String { "pcb\(uniqueSuffix)" }
     private var table: String { "pct\(uniqueSuffix)" }
 
-    struct Failure: Error { let command: String }
+    struct Failure: Error {
+        let command: String
+    }
 
     init(hosts count: Int, family: Family = .ipv4) throws {
         self.count = count
@@ -38,14 +49,18 @@ final class Network {
             try runOrThrow("ip", "link", "set", link(host), "master", bridge, "up")
             try runOrThrow("ip", "-n", namespace(host), "link", "set", "lo", "up")
             switch family {
-            case .ipv4: try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/24", "dev", "eth0")
-            case .ipv6: try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/64", "dev", "eth0", "nodad")
+            case .ipv4:
+                try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/24", "dev", "eth0")
+            case .ipv6:
+                try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address(host))/64", "dev", "eth0", "nodad")
             }
             try runOrThrow("ip", "-n", namespace(host), "link", "set", "eth0", "up")
         }
     }
 
-    deinit { remove() }
+    deinit {
+        remove()
+    }
 
     func remove() {
         heal()
@@ -56,10 +71,21 @@ final class Network {
         Self.run("ip", "link", "del", bridge)
     }
 
-    func namespace(_ host: Int) -> String { "pc\(uniqueSuffix)n\(host)" }
-    func address(_ host: Int) -> String { family == .ipv4 ? "10.77.0.\(host + 1)" : "fd77::\(host + 1)" }
-    func endpoint(_ host: Int) -> String { family == .ipv4 ? "\(address(host)):7600" : "[\(address(host))]:7600" }
-    private func link(_ host: Int) -> String { "pc\(uniqueSuffix)v\(host)" }
+    func namespace(_ host: Int) -> String {
+        "pc\(uniqueSuffix)n\(host)"
+    }
+
+    func address(_ host: Int) -> String {
+        family == .ipv4 ? "10.77.0.\(host + 1)" : "fd77::\(host + 1)"
+    }
+
+    func endpoint(_ host: Int) -> String {
+        family == .ipv4 ? "\(address(host)):7600" : "[\(address(host))]:7600"
+    }
+
+    private func link(_ host: Int) -> String {
+        "pc\(uniqueSuffix)v\(host)"
+    }
 
     /// Gives the host a default route that leads to the bridge. No host forwards the packets that take this route.
     func addDefaultRoute(_ host: Int) throws {
@@ -70,20 +96,28 @@ final class Network {
     func addIsolatedDefaultRoute(_ host: Int, from address: String) throws {
         try runOrThrow("ip", "-n", namespace(host), "link", "add", "eth1", "type", "veth", "peer", "name", "unused")
         try runOrThrow("ip", "-n", namespace(host), "address", "add", "\(address)/24", "dev", "eth1")
-        for link in ["eth1", "unused"] { try runOrThrow("ip", "-n", namespace(host), "link", "set", link, "up") }
+        for link in ["eth1", "unused"] {
+            try runOrThrow("ip", "-n", namespace(host), "link", "set", link, "up")
+        }
         try runOrThrow("ip", "-n", namespace(host), "route", "add", "default", "dev", "eth1")
     }
 
     // MARK: Faults
 
     /// Disconnects a host without notifying its peers, or reconnects it.
-    func setLink(_ host: Int, up isUp: Bool) throws { try runOrThrow("ip", "link", "set", link(host), isUp ? "up" : "down") }
+    func setLink(_ host: Int, up isUp: Bool) throws {
+        try runOrThrow("ip", "link", "set", link(host), isUp ? "up" : "down")
+    }
 
     /// Drops the given percentage of packets on every link.
-    func lose(percent: Int) throws { try rules(["numgen random mod 100 < \(percent) drop"]) }
+    func lose(percent: Int) throws {
+        try rules(["numgen random mod 100 < \(percent) drop"])
+    }
 
     /// Drops all packets from `one` to `other`. The opposite direction keeps working.
-    func cut(from one: Int, to other: Int) throws { try rules(["iifname \(link(one)) oifname \(link(other)) drop"]) }
+    func cut(from one: Int, to other: Int) throws {
+        try rules(["iifname \(link(one)) oifname \(link(other)) drop"])
+    }
 
     /// Partitions the first `size` hosts from the others.
     func split(first size: Int) throws {
@@ -94,25 +128,34 @@ final class Network {
                         "iifname \(link(one)) oifname \(link(other)) drop", "iifname \(link(other)) oifname \(link(one)) drop",
                     ]
                 }
-            })
+            }
+        )
     }
 
-    func heal() { Self.run("nft", "delete", "table", "bridge", table) }
+    func heal() {
+        Self.run("nft", "delete", "table", "bridge", table)
+    }
 
     private func rules(_ rules: [String]) throws {
         heal()
         try runOrThrow("nft", "add", "table", "bridge", table)
         try runOrThrow("nft", "add", "chain", "bridge", table, "forwarding", "{ type filter hook forward priority 0; }")
-        for rule in rules { try runOrThrow("nft", "add", "rule", "bridge", table, "forwarding", rule) }
+        for rule in rules {
+            try runOrThrow("nft", "add", "rule", "bridge", table, "forwarding", rule)
+        }
     }
 
     // MARK: Commands
 
     private func runOrThrow(_ command: String...) throws {
-        if !Self.run(command) { throw Failure(command: command.joined(separator: " ")) }
+        if !Self.run(command) {
+            throw Failure(command: command.joined(separator: " "))
+        }
     }
 
-    @discardableResult private static func run(_ command: String...) -> Bool { run(command) }
+    @discardableResult private static func run(_ command: String...) -> Bool {
+        run(command)
+    }
 
     private static func run(_ command: [String]) -> Bool {
         let process = Process()

@@ -10,14 +10,21 @@ struct NetworkTests {
         let network = try Network(hosts: 5)
         var members: [MemberProcess] = []
         defer {
-            for member in members { member.end() }
+            for member in members {
+                member.end()
+            }
             network.remove()
         }
         for host in 0..<network.count {
             members.append(
                 try MemberProcess(
-                    "h\(host)", at: "\(network.address(host)):7600", seeds: host == 0 ? [] : ["\(network.address(0)):7600"],
-                    advertised: hasCaches ? 0 : nil, namespace: network.namespace(host)))
+                    "h\(host)",
+                    at: "\(network.address(host)):7600",
+                    seeds: host == 0 ? [] : ["\(network.address(0)):7600"],
+                    advertised: hasCaches ? 0 : nil,
+                    namespace: network.namespace(host)
+                )
+            )
         }
         try await expectConvergedViews(members, "all members know each other")
         try await body(network, members)
@@ -63,12 +70,16 @@ struct NetworkTests {
         try await withHosts(hasCaches: true) { network, members in
             let keys = (0..<60).map { "fast-\($0)" }
             func write(_ value: String) async -> Bool {
-                for key in keys where await members[3].execute("set \(key) \(value)") != ["ok"] { return false }
+                for key in keys where await members[3].execute("set \(key) \(value)") != ["ok"] {
+                    return false
+                }
                 return true
             }
             func read(at member: MemberProcess) async -> Set<String> {
                 await withTaskGroup(of: String.self) { group in
-                    for key in keys { group.addTask { await member.execute("get \(key)")?.last ?? "no answer" } }
+                    for key in keys {
+                        group.addTask { await member.execute("get \(key)")?.last ?? "no answer" }
+                    }
                     return await group.reduce(into: []) { $0.insert($1) }
                 }
             }
@@ -80,7 +91,9 @@ struct NetworkTests {
             for member in members {
                 var seen: Set<String> = ["v1"]
                 for attempt in 0..<300 where seen.contains("v1") {
-                    if attempt > 0 { try await Task.sleep(for: .milliseconds(100)) }
+                    if attempt > 0 {
+                        try await Task.sleep(for: .milliseconds(100))
+                    }
                     seen = await read(at: member)
                 }
                 #expect(seen.isSubset(of: ["v2", "miss"]), "\(member.name) reads \(seen.sorted())")

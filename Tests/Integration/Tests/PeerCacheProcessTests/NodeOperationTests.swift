@@ -10,9 +10,13 @@ import Testing
 @Suite(.integration, .timeLimit(.minutes(3))) final class NodeOperationTests {
     private let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-\(UUID().uuidString)")
 
-    init() throws { try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true) }
+    init() throws {
+        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+    }
 
-    deinit { try? FileManager.default.removeItem(at: folder) }
+    deinit {
+        try? FileManager.default.removeItem(at: folder)
+    }
 
     private func file(_ text: String) throws -> String {
         let file = folder.appending(path: UUID().uuidString)
@@ -30,14 +34,18 @@ import Testing
         let connection = try await node.connect()
         defer { connection.close() }
         var batch = RedisCommands()
-        for command in commands { batch.append(command.map { Array($0.utf8) }) }
+        for command in commands {
+            batch.append(command.map { Array($0.utf8) })
+        }
         return try await connection.send(batch)
     }
 
     /// The test rotates the secret like a rolling deploy. Each step starts a `peercache-node` process with the next settings and then stops
     /// the previous process.
     @Test func rotatingTheSecretKeepsAllValues() async throws {
-        let old = try file(String(repeating: "a", count: 32)), new = try file(String(repeating: "b", count: 32)), keys = 0..<100
+        let old = try file(String(repeating: "a", count: 32))
+        let new = try file(String(repeating: "b", count: 32))
+        let keys = 0..<100
         var node = try await start(["--secret-file", old, "--databases", "1"])
         _ = try await send(keys.map { ["SET", "key \($0)", "\($0)"] }, to: node)
         for step in [
@@ -53,7 +61,8 @@ import Testing
     }
 
     @Test func passwordFileWithAByteOrderMarkWorksWithAndWithoutIt() async throws {
-        let password = "0123456789abcdef", node = try await start(["--redis-password-file", file("\u{FEFF}\(password)\r\n")])
+        let password = "0123456789abcdef"
+        let node = try await start(["--redis-password-file", file("\u{FEFF}\(password)\r\n")])
         for (attempt, isAccepted) in [(password, true), ("\u{FEFF}" + password, true), ("\u{FEFF}", false), (password + "0", false)] {
             let replies = try await send([["AUTH", attempt]], to: node)
             #expect((replies == [.status("OK")]) == isAccepted, "\(attempt)")
@@ -61,7 +70,8 @@ import Testing
     }
 
     @Test func portInUseNamesTheOption() async throws {
-        let first = try await start([]), taken = try #require(first.peers)
+        let first = try await start([])
+        let taken = try #require(first.peers)
         for option in ["--bind", "--redis", "--admin"] {
             let node = try NodeProcess([option, taken])
             try await eventually("the error names \(option)") { node.text.contains("Error: \(option) (PEERCACHE_") }
@@ -71,7 +81,8 @@ import Testing
     @Test(arguments: [false, true]) func adminPageShowsRedisClientsAndMGETKeysUnlessHidden(hidesKeys: Bool) async throws {
         let node = try await start(["--admin", "127.0.0.1:0"] + (hidesKeys ? ["--hide-keys"] : []))
         let admin = try #require(node.text.firstMatch(of: /admin=http:..(127.0.0.1:\d+)/)?.1)
-        let keys = (0..<4).map { "popular-\($0)" }, client = try await node.connect()
+        let keys = (0..<4).map { "popular-\($0)" }
+        let client = try await node.connect()
         defer { client.close() }
         let reads = String(repeating: "MGET \(keys.joined(separator: " "))\r\n", count: 4000)
         _ = try await exchange(keys.map { "SET \($0) 1\r\n" }.joined() + reads + "QUIT\r\n", with: try #require(node.redis))
@@ -94,7 +105,9 @@ import Testing
         return try await channel.executeThenClose { inbound, outbound in
             try await outbound.write(ByteBuffer(string: request))
             var response = ""
-            for try await buffer in inbound { response += String(buffer: buffer) }
+            for try await buffer in inbound {
+                response += String(buffer: buffer)
+            }
             return response
         }
     }

@@ -18,7 +18,8 @@ final class NodeProcess: @unchecked Sendable {
     init(_ options: [String], program: String = "peercache-node") throws {
         process.executableURL = Programs.url(of: program)
         process.arguments = ["--bind", "127.0.0.1:0", "--redis", "127.0.0.1:0"] + options
-        let output = Pipe(), reader = Unchecked(self)
+        let output = Pipe()
+        let reader = Unchecked(self)
         process.standardError = output
         process.standardOutput = FileHandle.nullDevice
         try process.runSerialized()
@@ -33,10 +34,15 @@ final class NodeProcess: @unchecked Sendable {
 
     private struct Unchecked: @unchecked Sendable {
         weak var node: NodeProcess?
-        init(_ node: NodeProcess) { self.node = node }
+
+        init(_ node: NodeProcess) {
+            self.node = node
+        }
     }
 
-    deinit { end() }
+    deinit {
+        end()
+    }
 
     /// Kills the node with SIGKILL.
     func end() {

@@ -15,7 +15,9 @@ final class OperationRecorder: Sendable {
     /// The last value written. Each write uses a new value.
     private let lastValue = Lock(0)
 
-    init(_ cluster: ChaosCluster) { self.cluster = cluster }
+    init(_ cluster: ChaosCluster) {
+        self.cluster = cluster
+    }
 
     /// The recorded history of each key.
     var all: [String: RegisterHistory] { histories.withLock(\.self) }
@@ -26,13 +28,22 @@ final class OperationRecorder: Sendable {
         let misses = misses.withLock { $0 }
         return all.filter { key, history in
             let isRemoved = history.events.contains { $0.action == .write(nil) }
-            let stored = history.events.filter { if case .write = $0.action { true } else { false } }.map(\.end).min() ?? .max
+            let stored =
+                history.events.filter {
+                    if case .write = $0.action {
+                        true
+                    } else {
+                        false
+                    }
+                }.map(\.end).min() ?? .max
             return !isRemoved && misses[key, default: []].contains { $0.start > stored }
         }.keys.sorted()
     }
 
     /// Discards the recorded misses. During faults, a miss may only mean that too few voters responded in time.
-    func clearMisses() { misses.withLock { $0 = [:] } }
+    func clearMisses() {
+        misses.withLock { $0 = [:] }
+    }
 
     /// Formats a key's history for a failure message. Times are in milliseconds since 1970, to match the members' output.
     func formattedHistory(of key: String) -> String {
@@ -53,8 +64,12 @@ final class OperationRecorder: Sendable {
         let start = nanosecondsNow
         let answer = await member.execute("get \(key)")
         let hit = answer?.first == "ok" ? answer?.last.flatMap { Int($0) } : nil
-        if let hit { record(key, .read(hit), start, nanosecondsNow) }
-        if answer == ["miss"] { misses.withLock { $0[key, default: []].append((start, nanosecondsNow, member.name)) } }
+        if let hit {
+            record(key, .read(hit), start, nanosecondsNow)
+        }
+        if answer == ["miss"] {
+            misses.withLock { $0[key, default: []].append((start, nanosecondsNow, member.name)) }
+        }
         count("get", answer)
         return hit
     }
@@ -77,10 +92,13 @@ final class OperationRecorder: Sendable {
         let answer = await member.execute(command)
         count(value == nil ? "remove" : "set", answer)
         switch answer {
-        case ["ok"]: record(key, .write(value), start, nanosecondsNow)
+        case ["ok"]:
+            record(key, .write(value), start, nanosecondsNow)
         // This error guarantees that the write had no effect, so the history must be linearizable without it.
-        case ["failed", "quorumUnavailable"]: break
-        default: record(key, .write(value), start, .max)
+        case ["failed", "quorumUnavailable"]:
+            break
+        default:
+            record(key, .write(value), start, .max)
         }
         return answer == ["ok"]
     }

@@ -13,7 +13,9 @@ import Testing
         print("\(what): \(sorted.count) survivors, \(milliseconds(first)), p50 \(milliseconds(middle)), last \(milliseconds(last))")
     }
 
-    private func milliseconds(_ seconds: Double) -> String { "\(Int(seconds * 1000)) ms" }
+    private func milliseconds(_ seconds: Double) -> String {
+        "\(Int(seconds * 1000)) ms"
+    }
 
     @Test func allSurvivorsDetectKilledMember() async throws {
         try await withMembers(16) { members in
@@ -59,7 +61,13 @@ import Testing
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }
                 group.addTask { try await observer.run() }
-                group.addTask { for await event in events { if case .dead(let id, _) = event { dead.ids.withLock { _ = $0.insert(id) } } } }
+                group.addTask {
+                    for await event in events {
+                        if case .dead(let id, _) = event {
+                            dead.ids.withLock { _ = $0.insert(id) }
+                        }
+                    }
+                }
                 try await eventually("the observer knows all members", seconds: 30) { observer.snapshot().memberCount == 5 }
                 var alive = members
                 for victim in members.prefix(3) {
@@ -95,7 +103,8 @@ import Testing
     @Test func processRestartedOnSamePortIsNewMember() async throws {
         try await withMembers(5) { members in
             var members = members
-            let (old, port) = (members[2].id, members[2].address)
+            let old = members[2].id
+            let port = members[2].address
             members[2].end()
             let begin = secondsNow
             members[2] = try MemberProcess("again", at: port, seeds: [members[0].address])

@@ -7,7 +7,9 @@ enum Programs {
     static var folder: URL {
         let bundle = Bundle.allBundles.first { $0.bundlePath.hasSuffix(".xctest") } ?? Bundle.main
         var folder = bundle.bundleURL
-        if folder.pathExtension == "xctest" { folder.deleteLastPathComponent() }
+        if folder.pathExtension == "xctest" {
+            folder.deleteLastPathComponent()
+        }
         return folder
     }
 
@@ -15,7 +17,9 @@ enum Programs {
     private static let releasedFolder = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../../.build-released").standardized
 
-    static func url(of name: String) -> URL { (name.hasSuffix("-released") ? releasedFolder : folder).appending(path: name) }
+    static func url(of name: String) -> URL {
+        (name.hasSuffix("-released") ? releasedFolder : folder).appending(path: name)
+    }
 }
 
 extension Trait where Self == ConditionTrait {
@@ -29,6 +33,7 @@ extension Trait where Self == ConditionTrait {
         .enabled(
             if: ProcessInfo.processInfo.environment["PEERCACHE_CI"] != nil
                 || FileManager.default.isExecutableFile(atPath: Programs.url(of: "peercache-node-released").path),
-            "Run Tests/Integration/Released/build first.")
+            "Run Tests/Integration/Released/build first."
+        )
     }
 }

@@ -34,12 +34,16 @@ struct RecordedHistoryTests {
             recorder.clearMisses()
             // Check that no stale value reappears. A cache that always misses would pass that check, so also check that new writes are
             // readable.
-            for (number, key) in recorder.all.keys.sorted().enumerated() { await readEverywhere(key, number, cluster, recorder) }
+            for (number, key) in recorder.all.keys.sorted().enumerated() {
+                await readEverywhere(key, number, cluster, recorder)
+            }
             for number in 0..<10 {
                 let key = "strict-last-\(number)"
                 let writer = try #require(cluster.member(number % cluster.proxies.count))
                 let value = try #require(await recorder.set(key, at: writer))
-                for hit in await readEverywhere(key, number, cluster, recorder) { #expect(hit == value, "PEERCACHE_SEED=\(seed)") }
+                for hit in await readEverywhere(key, number, cluster, recorder) {
+                    #expect(hit == value, "PEERCACHE_SEED=\(seed)")
+                }
             }
             // Only one process is killed at a time, so no acknowledged write may be lost.
             for key in recorder.lost {
@@ -81,7 +85,11 @@ struct RecordedHistoryTests {
 
     /// Runs concurrent callers on random members until `end` or until the histories are full, and waits for their operations to finish.
     private func call(
-        _ keys: [String], _ cluster: ChaosCluster, _ recorder: OperationRecorder, until end: ContinuousClock.Instant, seed: UInt64
+        _ keys: [String],
+        _ cluster: ChaosCluster,
+        _ recorder: OperationRecorder,
+        until end: ContinuousClock.Instant,
+        seed: UInt64
     ) async {
         // Leave room in each history for the final reads.
         let operationsMax = (OperationRecorder.eventsMax - cluster.proxies.count) * keys.count
@@ -94,9 +102,12 @@ struct RecordedHistoryTests {
                         let key = keys[(number + caller) % keys.count]
                         guard let member = cluster.member(Int.random(in: cluster.proxies.indices, using: &random)) else { return }
                         switch Int.random(in: 0..<10, using: &random) {
-                        case 0 where key != keys[0]: await recorder.remove(key, at: member)
-                        case 0...4: await recorder.set(key, at: member)
-                        default: await recorder.get(key, at: member)
+                        case 0 where key != keys[0]:
+                            await recorder.remove(key, at: member)
+                        case 0...4:
+                            await recorder.set(key, at: member)
+                        default:
+                            await recorder.get(key, at: member)
                         }
                         try? await Task.sleep(for: .milliseconds(Int.random(in: 20...400, using: &random)))
                     }

@@ -54,14 +54,21 @@ final class RedisServerProcess: @unchecked Sendable {
 
     func execute(_ words: String...) async throws -> RedisReply {
         let connection = try await RedisConnection.open(
-            RedisAddress(url), group: .singletonMultiThreadedEventLoopGroup, bytesMax: 1 << 20)
+            RedisAddress(url),
+            group: .singletonMultiThreadedEventLoopGroup,
+            bytesMax: 1 << 20
+        )
         defer { connection.close() }
         var commands = RedisCommands()
         commands.append(words.map { Array($0.utf8) })
         return try #require(try await connection.send(commands).first)
     }
 
-    func signal(_ number: Int32) { if let process, process.isRunning { kill(process.processIdentifier, number) } }
+    func signal(_ number: Int32) {
+        if let process, process.isRunning {
+            kill(process.processIdentifier, number)
+        }
+    }
 
     /// Kills the server with SIGKILL.
     func end() {

@@ -16,7 +16,10 @@ import Testing
 @Suite(.integration, .serialized, .timeLimit(.minutes(3)), .enabled(if: RedisServerProcess.isInstalled)) struct RedisTierTests {
     /// Starts peers in this process. The peers have too little memory for all the values, so they constantly read from the tier.
     private func withPeers(
-        _ count: Int, _ server: RedisServerProcess, _ source: VersionedSource, memory: Int = 2,
+        _ count: Int,
+        _ server: RedisServerProcess,
+        _ source: VersionedSource,
+        memory: Int = 2,
         _ body: ([CachePeer], [Cache<Int, String>]) async throws -> Void
     ) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -25,7 +28,9 @@ import Testing
             for _ in 0..<count {
                 var configuration = CachePeerConfiguration(cluster: "tier")
                 configuration.bind.port = 0
-                if let seed = peers.first?.address { configuration.discovery = .peers([seed]) }
+                if let seed = peers.first?.address {
+                    configuration.discovery = .peers([seed])
+                }
                 configuration.memory = .megabytes(memory)
                 configuration.requestTimeout = .seconds(10)
                 configuration.logger.logLevel = .error
@@ -53,10 +58,13 @@ import Testing
 
     /// Breaks and then repairs the server under continuous load, and checks that no operation fails or returns a stale value.
     private func expectNoFailures(
-        _ name: String, pause: Duration = .seconds(2), break breaks: (RedisServerProcess) async throws -> Void,
+        _ name: String,
+        pause: Duration = .seconds(2),
+        break breaks: (RedisServerProcess) async throws -> Void,
         mend: (RedisServerProcess) async throws -> Void
     ) async throws {
-        let server = try await RedisServerProcess(), source = VersionedSource(keys: 3000)
+        let server = try await RedisServerProcess()
+        let source = VersionedSource(keys: 3000)
         try await withPeers(3, server, source) { peers, caches in
             async let load: Void = source.run(caches, readers: 12, writers: 4)
             do {
@@ -87,7 +95,9 @@ import Testing
     @Test func redisStorePassesTierStoreChecks() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
-            try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
+            try RedisAddress(server.url),
+            group: .singletonMultiThreadedEventLoopGroup,
+            valueBytesMax: 2 << 20,
             logger: Logger(label: "test")
         )
         try await checkTierStore(store)
@@ -135,7 +145,9 @@ import Testing
     /// misses while it fills the server.
     @Test func fullServerKeepsRecentValues() async throws {
         let server = try await RedisServerProcess("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru")
-        let text = String(repeating: "x", count: 1000), count = 20_000, watermarkKey = "peercache:1:tier:all"
+        let text = String(repeating: "x", count: 1000)
+        let count = 20_000
+        let watermarkKey = "peercache:1:tier:all"
         func withCache(_ body: (Cache<Int, String>) async throws -> Void) async throws {
             try await withPeers(1, server, VersionedSource(keys: 1), memory: 64) { peers, _ in
                 try await body(peers[0].cache("all", key: Int.self, value: String.self, options: .init(nearFor: .zero)))
@@ -144,7 +156,9 @@ import Testing
         try await withCache { cache in
             for first in stride(from: 0, to: count, by: 100) {
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    for key in first..<first + 100 { group.addTask { try await cache.set(key, "\(key) \(text)") } }
+                    for key in first..<first + 100 {
+                        group.addTask { try await cache.set(key, "\(key) \(text)") }
+                    }
                     try await group.waitForAll()
                 }
             }
@@ -153,7 +167,9 @@ import Testing
         }
         try await withCache { cache in
             var found = 0
-            for key in count - 1000..<count where try await cache.get(key) == "\(key) \(text)" { found += 1 }
+            for key in count - 1000..<count where try await cache.get(key) == "\(key) \(text)" {
+                found += 1
+            }
             print("\(found) of the last 1,000 values are in a full server")
             #expect(found > 500)
         }
@@ -162,7 +178,9 @@ import Testing
     /// The test promotes a Redis replica that missed a write. The original server then copies the stale data from that replica. The cache
     /// must not return the stale value, even though the original server's `run_id` has not changed.
     @Test func failoverDoesNotRestoreOverwrittenValue() async throws {
-        let first = try await RedisServerProcess(), second = try await RedisServerProcess(), source = VersionedSource(keys: 1)
+        let first = try await RedisServerProcess()
+        let second = try await RedisServerProcess()
+        let source = VersionedSource(keys: 1)
         func follow(_ replica: RedisServerProcess, _ primary: RedisServerProcess) async throws {
             #expect(try await replica.execute("REPLICAOF", "127.0.0.1", "\(primary.port)") == .status("OK"))
             try await eventually("the replica is in sync") {
@@ -197,10 +215,16 @@ import Testing
     @Test func serverThatRejectsWritesReportsReason() async throws {
         let server = try await RedisServerProcess()
         let store = RedisTierStore(
-            try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
-            logger: Logger(label: "test"))
+            try RedisAddress(server.url),
+            group: .singletonMultiThreadedEventLoopGroup,
+            valueBytesMax: 2 << 20,
+            logger: Logger(label: "test")
+        )
         let entry = TierEntry(
-            key: Array("peercache:1:a:b".utf8), value: TierRecord(Stamp(clock: 1, origin: 1), .removal).bytes, lifetime: nil)
+            key: Array("peercache:1:a:b".utf8),
+            value: TierRecord(Stamp(clock: 1, origin: 1), .removal).bytes,
+            lifetime: nil
+        )
         _ = try await store.connect()
         #expect(try await server.execute("CONFIG", "SET", "min-replicas-to-write", "1") == .status("OK"))
         let unwritten = await #expect(throws: RedisTierStore.ServerError.self) { try await store.write([entry]) }
@@ -213,8 +237,11 @@ import Testing
     @Test func singleServerRedisClusterIsSupported() async throws {
         let server = try await RedisServerProcess("--cluster-enabled", "yes")
         let store = RedisTierStore(
-            try RedisAddress(server.url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20,
-            logger: Logger(label: "test"))
+            try RedisAddress(server.url),
+            group: .singletonMultiThreadedEventLoopGroup,
+            valueBytesMax: 2 << 20,
+            logger: Logger(label: "test")
+        )
         let problem = await #expect(throws: RedisTierStore.ServerError.self) { try await store.connect() }
         #expect(problem?.description.lowercased().contains("cluster") == true)
         #expect(try await server.execute("CLUSTER", "ADDSLOTSRANGE", "0", "16383") == .status("OK"))
@@ -227,10 +254,15 @@ import Testing
 
     /// The test kills all peer processes at once and starts new processes, which must find the values in the tier.
     @Test func valuesSurviveKillingAllPeers() async throws {
-        let server = try await RedisServerProcess(), count = 3000
+        let server = try await RedisServerProcess()
+        let count = 3000
         func withNodes(_ body: (RedisConnection) async throws -> Void) async throws {
             var nodes: [NodeProcess] = []
-            defer { for node in nodes { node.end() } }
+            defer {
+                for node in nodes {
+                    node.end()
+                }
+            }
             for _ in 0..<3 {
                 let seeds = nodes.first?.peers.map { ["--peers", $0] } ?? []
                 nodes.append(try NodeProcess(["--tier", server.url] + seeds))
@@ -245,7 +277,9 @@ import Testing
             var replies: [RedisReply] = []
             for start in stride(from: 0, to: count, by: 100) {
                 var commands = RedisCommands()
-                for key in start..<start + 100 { commands.append(command(key).map { Array($0.utf8) }) }
+                for key in start..<start + 100 {
+                    commands.append(command(key).map { Array($0.utf8) })
+                }
                 replies += try await connection.send(commands)
             }
             return replies
@@ -269,12 +303,29 @@ import Testing
         let server = try await RedisServerProcess()
         #expect(
             try await server.execute(
-                "ACL", "SETUSER", "peers", "on", ">p@ss", "~peercache:1:*", "+select", "+info", "+getrange", "+set", "+del",
-                "+evalsha", "+script|load") == .status("OK"))
+                "ACL",
+                "SETUSER",
+                "peers",
+                "on",
+                ">p@ss",
+                "~peercache:1:*",
+                "+select",
+                "+info",
+                "+getrange",
+                "+set",
+                "+del",
+                "+evalsha",
+                "+script|load"
+            ) == .status("OK")
+        )
         func store(_ login: String) throws -> RedisTierStore {
             let url = "redis://\(login)127.0.0.1:\(server.port)/3"
             return RedisTierStore(
-                try RedisAddress(url), group: .singletonMultiThreadedEventLoopGroup, valueBytesMax: 2 << 20, logger: Logger(label: "test"))
+                try RedisAddress(url),
+                group: .singletonMultiThreadedEventLoopGroup,
+                valueBytesMax: 2 << 20,
+                logger: Logger(label: "test")
+            )
         }
         try await checkTierStore(try store("peers:p%40ss@"))
         let wrong = await #expect(throws: RedisTierStore.ServerError.self) { try await store("peers:other@").connect() }
@@ -288,5 +339,7 @@ import Testing
 
 /// Lets `checkTierStore` test the library's Redis store.
 extension RedisTierStore: TierStore {
-    func write(_ entries: [TierEntry]) async throws -> [Bool] { try await write(entries.map { ($0.key, $0.value, $0.lifetime) }) }
+    func write(_ entries: [TierEntry]) async throws -> [Bool] {
+        try await write(entries.map { ($0.key, $0.value, $0.lifetime) })
+    }
 }

@@ -7,10 +7,16 @@ import Testing
 
     private func withCaches(_ body: ([MemberProcess]) async throws -> Void) async throws {
         var members: [MemberProcess] = []
-        defer { for member in members { member.end() } }
+        defer {
+            for member in members {
+                member.end()
+            }
+        }
         for number in 0..<3 {
             members.append(try MemberProcess("s\(number)", seeds: members.first.map { [$0.address] } ?? [], advertised: 0))
-            if number == 0 { try await eventually("the first member is listening") { !members[0].address.isEmpty } }
+            if number == 0 {
+                try await eventually("the first member is listening") { !members[0].address.isEmpty }
+            }
         }
         try await expectConvergedViews(members, "all members know each other")
         try await body(members)
@@ -19,15 +25,23 @@ import Testing
     /// Writes all keys concurrently and returns those whose write was acknowledged.
     private func write(_ value: String, at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String?.self) { group in
-            for key in keys { group.addTask { await member.execute("set \(key) \(value)") == ["ok"] ? key : nil } }
-            return await group.reduce(into: []) { if let key = $1 { $0.insert(key) } }
+            for key in keys {
+                group.addTask { await member.execute("set \(key) \(value)") == ["ok"] ? key : nil }
+            }
+            return await group.reduce(into: []) {
+                if let key = $1 {
+                    $0.insert(key)
+                }
+            }
         }
     }
 
     /// Reads all keys concurrently and returns the distinct values. A miss appears as `miss`.
     private func read(at member: MemberProcess) async -> Set<String> {
         await withTaskGroup(of: String.self) { group in
-            for key in keys { group.addTask { await member.execute("get \(key)")?.last ?? "no answer" } }
+            for key in keys {
+                group.addTask { await member.execute("get \(key)")?.last ?? "no answer" }
+            }
             return await group.reduce(into: []) { $0.insert($1) }
         }
     }
@@ -41,7 +55,9 @@ import Testing
             members[0].signal(SIGSTOP)
             #expect(await read(at: members[1]) == ["v"])
             let start = ContinuousClock.now
-            for _ in 0..<3 { #expect(await read(at: members[1]) == ["v"]) }
+            for _ in 0..<3 {
+                #expect(await read(at: members[1]) == ["v"])
+            }
             print("stopped owner: three further reads of \(keys.count) keys took \(ContinuousClock.now - start)")
             // The stopped owner must still be a member, which proves that the last three reads did not wait for it. If each read had waited
             // 2.5 s, the owner would have been unresponsive for more than 5 s and would have been declared dead.
@@ -67,7 +83,9 @@ import Testing
             for member in members {
                 var seen: Set<String> = []
                 for attempt in 0..<600 where seen != ["v3"] {
-                    if attempt > 0 { try await Task.sleep(for: .milliseconds(100)) }
+                    if attempt > 0 {
+                        try await Task.sleep(for: .milliseconds(100))
+                    }
                     seen = await read(at: member)
                 }
                 #expect(seen == ["v3"], "\(member.name) reads the last value of all keys")

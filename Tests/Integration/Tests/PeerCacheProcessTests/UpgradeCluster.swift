@@ -15,7 +15,8 @@ final class UpgradeCluster {
 
     /// Runs `body` with one member for each of `revisions`. By default, the first two members run different revisions.
     static func run(
-        _ revisions: [Revision] = [.released, .current, .released, .current], scenario: MemberProcess.Scenario? = nil,
+        _ revisions: [Revision] = [.released, .current, .released, .current],
+        scenario: MemberProcess.Scenario? = nil,
         _ body: (UpgradeCluster) async throws -> Void
     ) async throws {
         let cluster = UpgradeCluster()
@@ -35,8 +36,14 @@ final class UpgradeCluster {
     /// Starts one more member. If the cluster then has at least three members, waits until they are all ready.
     func start(_ revision: Revision, scenario: MemberProcess.Scenario? = nil) async throws {
         let added = try MemberProcess(
-            "\(revision)-\(members.count)", seeds: members.map(\.address), advertised: 0, program: revision.rawValue, timeout: 20,
-            database: database, scenario: scenario)
+            "\(revision)-\(members.count)",
+            seeds: members.map(\.address),
+            advertised: 0,
+            program: revision.rawValue,
+            timeout: 20,
+            database: database,
+            scenario: scenario
+        )
         members.append(added)
         try await eventually("\(added.name) listens") { !added.address.isEmpty }
         guard members.count >= 3 else { return }

@@ -9,7 +9,10 @@ import PeerCacheTesting
 final class UpgradeLoad: Sendable {
     /// The key prefix, which selects the cache. See `Commands`.
     enum Kind: String, CaseIterable {
-        case fast, near, strict, session
+        case fast
+        case near
+        case strict
+        case session
 
         /// The time after a write during which a read may still return an older value. Near-cache entries may be stale for
         /// ``CacheOptions/nearFor``, which is 1 s.
@@ -41,9 +44,13 @@ final class UpgradeLoad: Sendable {
     private static let idleSessions = (0..<500).map { "session-idle-\($0)" }
 
     /// Sets the members that receive new operations. Operations in flight are not affected.
-    func use(_ members: [MemberProcess]) { state.withLock { $0.members = members } }
+    func use(_ members: [MemberProcess]) {
+        state.withLock { $0.members = members }
+    }
 
-    func end() { state.withLock { $0.isOver = true } }
+    func end() {
+        state.withLock { $0.isOver = true }
+    }
 
     /// Failed operations and stale hits, with their times.
     var faults: [String] { state.withLock(\.faults) }
@@ -55,7 +62,9 @@ final class UpgradeLoad: Sendable {
     }
 
     private func execute(_ command: String, _ kind: Kind, at member: MemberProcess) async -> [String]? {
-        let begin = ContinuousClock.now, answer = await member.execute(command), elapsed = ContinuousClock.now - begin
+        let begin = ContinuousClock.now
+        let answer = await member.execute(command)
+        let elapsed = ContinuousClock.now - begin
         state.withLock { $0.longest[kind] = max($0.longest[kind] ?? .zero, elapsed) }
         return answer
     }
@@ -76,7 +85,8 @@ final class UpgradeLoad: Sendable {
             }
             for kind in Kind.allCases {
                 for number in 0..<Self.keysOfAKind {
-                    let key = "\(kind)-\(number)" + (number % 2 == 0 ? "" : "-loaded"), seed = seed &+ UInt64(number)
+                    let key = "\(kind)-\(number)" + (number % 2 == 0 ? "" : "-loaded")
+                    let seed = seed &+ UInt64(number)
                     group.addTask { await self.repeatedly(seed) { await self.write(key, kind, &$0) } }
                     group.addTask { await self.repeatedly(~seed) { await self.read(key, kind, &$0) } }
                 }
@@ -86,7 +96,9 @@ final class UpgradeLoad: Sendable {
 
     /// Reads every idle session at one member.
     func readIdleSessions(at member: MemberProcess) async {
-        for key in Self.idleSessions { _ = await read(key, .session, at: member) }
+        for key in Self.idleSessions {
+            _ = await read(key, .session, at: member)
+        }
     }
 
     /// Reads every key at every member, and records a failure for each miss. Removed keys are skipped.
@@ -94,7 +106,9 @@ final class UpgradeLoad: Sendable {
         let (members, keys) = state.withLock { ($0.members, $0.histories.filter { !$0.value.isRemoved }.keys.sorted()) }
         for key in keys {
             guard let kind = Kind(rawValue: String(key.prefix { $0 != "-" })) else { continue }
-            for member in members where await read(key, kind, at: member) == nil { fault("\(key) is missing at \(member.name)") }
+            for member in members where await read(key, kind, at: member) == nil {
+                fault("\(key) is missing at \(member.name)")
+            }
         }
     }
 
@@ -115,7 +129,9 @@ final class UpgradeLoad: Sendable {
         let number = state.withLock { state in
             let number = (state.histories[key]?.last ?? 0) + 1
             state.histories[key, default: History()].last = number
-            if isRemoval { state.histories[key]?.lastRemoval = number }
+            if isRemoval {
+                state.histories[key]?.lastRemoval = number
+            }
             return number
         }
         let answer = await execute(isRemoval ? "remove \(key)" : "set \(key) \(number)", kind, at: member)
@@ -147,7 +163,9 @@ final class UpgradeLoad: Sendable {
         if answer == ["miss"] {
             count("misses", kind)
             let lastRemoval = state.withLock { $0.histories[key]?.lastRemoval ?? 0 }
-            if kind == .session, lastRemoval < oldest { fault("\(member.name) reports a miss for \(key) after write \(oldest)") }
+            if kind == .session, lastRemoval < oldest {
+                fault("\(member.name) reports a miss for \(key) after write \(oldest)")
+            }
             return nil
         }
         guard answer?.first == "ok", let hit = answer?.last.flatMap({ Int($0) }) else {
@@ -155,14 +173,24 @@ final class UpgradeLoad: Sendable {
             return nil
         }
         count("hits", kind)
-        if hit == 0 { return nil }  // The value came from the loader.
-        if hit < oldest { fault("\(member.name) has \(hit) for \(key), but write \(oldest) was acknowledged") }
+        if hit == 0 {
+            return nil
+        }  // The value came from the loader.
+        if hit < oldest {
+            fault("\(member.name) has \(hit) for \(key), but write \(oldest) was acknowledged")
+        }
         return hit
     }
 
-    private func anyMember(_ random: inout SeededRandom) -> MemberProcess? { state.withLock(\.members).randomElement(using: &random) }
+    private func anyMember(_ random: inout SeededRandom) -> MemberProcess? {
+        state.withLock(\.members).randomElement(using: &random)
+    }
 
-    private func count(_ what: String, _ kind: Kind) { state.withLock { $0.counts["\(kind) \(what)", default: 0] += 1 } }
+    private func count(_ what: String, _ kind: Kind) {
+        state.withLock { $0.counts["\(kind) \(what)", default: 0] += 1 }
+    }
 
-    private func fault(_ what: String) { state.withLock { $0.faults.append("\(secondsNow): \(what)") } }
+    private func fault(_ what: String) {
+        state.withLock { $0.faults.append("\(secondsNow): \(what)") }
+    }
 }

@@ -14,15 +14,25 @@ struct UpgradeTests {
     /// The clocks, which are assigned to members round-robin. One is correct, one is a second ahead, and one is a second behind.
     private let clocks: [ShiftedClock]
 
-    init() throws { clocks = try [0, 1, -1].map { try ShiftedClock(wallSeconds: $0) } }
+    init() throws {
+        clocks = try [0, 1, -1].map { try ShiftedClock(wallSeconds: $0) }
+    }
 
-    @Test(arguments: Seeds.chosen([UInt64.random(in: 0..<1_000_000)])) func rollingDeployLosesNoSessionAndFailsNoRead(seed: UInt64)
+    @Test(arguments: Seeds.chosen([UInt64.random(in: 0..<1_000_000)])) func rollingDeployLosesNoSessionAndFailsNoRead(
+        seed: UInt64
+    )
         async throws
     {
         print("upgrade: PEERCACHE_SEED=\(seed)")
         var members: [MemberProcess] = []
-        defer { for member in members { member.end() } }
-        for number in 0..<5 { members.append(try await start(number, .released, beside: members)) }
+        defer {
+            for member in members {
+                member.end()
+            }
+        }
+        for number in 0..<5 {
+            members.append(try await start(number, .released, beside: members))
+        }
         try await awaitReadiness(of: members)
 
         let load = UpgradeLoad()
@@ -69,7 +79,9 @@ struct UpgradeTests {
             let connection = try await node.connect()
             defer { connection.close() }
             var all = RedisCommands()
-            for command in commands { all.append(command.map { Array($0.utf8) }) }
+            for command in commands {
+                all.append(command.map { Array($0.utf8) })
+            }
             return try await connection.send(all)
         }
         let long = String(repeating: "long ", count: 100_000)
@@ -78,20 +90,33 @@ struct UpgradeTests {
             [
                 ["SET", "text", "é"], ["SET", "long", long], ["SET", "ends", "later", "EX", "1000"], ["INCRBY", "count", "41"],
                 ["HSET", "hash", "field", "1", "other", "2"], ["SET", "removed", "1"], ["DEL", "removed"], ["SET", "over", "1", "PX", "1"],
-            ])
-        #expect(written.count == 8 && !written.contains { if case .error = $0 { true } else { false } }, "\(written)")
+            ]
+        )
+        #expect(
+            written.count == 8
+                && !written.contains {
+                    if case .error = $0 {
+                        true
+                    } else {
+                        false
+                    }
+                },
+            "\(written)"
+        )
         let read = try await execute(
             "peercache-node",
             [
                 ["GET", "text"], ["GET", "long"], ["GET", "ends"], ["INCR", "count"], ["HGET", "hash", "other"], ["GET", "removed"],
                 ["GET", "over"], ["TTL", "text"], ["TTL", "ends"],
-            ])
+            ]
+        )
         #expect(
             read.dropLast() == [
                 .bytes(Array("é".utf8)), .bytes(Array(long.utf8)), .bytes(Array("later".utf8)), .integer(42), .bytes(Array("2".utf8)),
                 .null,
                 .null, .integer(-1),
-            ])
+            ]
+        )
         guard case .integer(1...1000) = read.last else {
             Issue.record("unexpected TTL: \(String(describing: read.last))")
             return
@@ -100,8 +125,13 @@ struct UpgradeTests {
 
     private func start(_ number: Int, _ revision: Revision, beside others: [MemberProcess]) async throws -> MemberProcess {
         let member = try MemberProcess(
-            "\(revision)-\(number)", seeds: others.map(\.address), advertised: 0, program: revision.rawValue,
-            clock: clocks[number % clocks.count], timeout: 20)
+            "\(revision)-\(number)",
+            seeds: others.map(\.address),
+            advertised: 0,
+            program: revision.rawValue,
+            clock: clocks[number % clocks.count],
+            timeout: 20
+        )
         try await eventually("\(member.name) listens") { !member.address.isEmpty }
         return member
     }
@@ -115,7 +145,9 @@ struct UpgradeTests {
                     state = await member.execute("state")
                     return state == ["ok", "\(members.count)", "0"]
                 }
-            } catch let error as TimeoutError { throw TimeoutError(description: "\(error): \(state ?? ["no answer"])") }
+            } catch let error as TimeoutError {
+                throw TimeoutError(description: "\(error): \(state ?? ["no answer"])")
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ final class VersionedSource: Sendable {
         var writes: [Duration] = []
         var loads = 0
     }
+
     private struct State: Sendable {
         var current: [Int]
         /// The latest acknowledged version of each key. A read that starts now must not return an older one.
@@ -19,6 +20,7 @@ final class VersionedSource: Sendable {
         var mistakes: [String] = []
         var isOver = false
     }
+
     private let state: Lock<State>
     private let keys: Int
     private static let filler = String(repeating: "x", count: 1000)
@@ -39,17 +41,23 @@ final class VersionedSource: Sendable {
     /// - Parameter writers: The number of writers. The keys are divided among them, so that each key has only one writer.
     func run(_ caches: [Cache<Int, String>], readers: Int, writers: Int) async {
         await withTaskGroup(of: Void.self) { group in
-            for reader in 0..<readers { group.addTask { await self.read(caches[reader % caches.count]) } }
-            for writer in 0..<writers { group.addTask { await self.write(caches[writer % caches.count], writer, of: writers) } }
+            for reader in 0..<readers {
+                group.addTask { await self.read(caches[reader % caches.count]) }
+            }
+            for writer in 0..<writers {
+                group.addTask { await self.write(caches[writer % caches.count], writer, of: writers) }
+            }
         }
     }
 
     private func read(_ cache: Cache<Int, String>) async {
         while !state.withLock({ $0.isOver }) {
-            let key = Int.random(in: 0..<keys), oldest = state.withLock { $0.confirmed[key] }
+            let key = Int.random(in: 0..<keys)
+            let oldest = state.withLock { $0.confirmed[key] }
             let start = ContinuousClock.now
             do {
-                let value = try await cache.get(key), elapsed = ContinuousClock.now - start
+                let value = try await cache.get(key)
+                let elapsed = ContinuousClock.now - start
                 let version = value.flatMap { Int($0.prefix { $0 != " " }) } ?? -1
                 state.withLock { state in
                     state.statistics.reads.append(elapsed)
@@ -57,7 +65,9 @@ final class VersionedSource: Sendable {
                         state.mistakes.append("key \(key): version \(version) was read after \(oldest) was acknowledged")
                     }
                 }
-            } catch { state.withLock { $0.mistakes.append("get: \(error)") } }
+            } catch {
+                state.withLock { $0.mistakes.append("get: \(error)") }
+            }
         }
     }
 
@@ -70,18 +80,26 @@ final class VersionedSource: Sendable {
             }
             let start = ContinuousClock.now
             do {
-                if version.isMultiple(of: 2) { try await cache.remove(key) } else { try await cache.set(key, "\(version) \(Self.filler)") }
+                if version.isMultiple(of: 2) {
+                    try await cache.remove(key)
+                } else {
+                    try await cache.set(key, "\(version) \(Self.filler)")
+                }
                 let elapsed = ContinuousClock.now - start
                 state.withLock { state in
                     state.confirmed[key] = version
                     state.statistics.writes.append(elapsed)
                 }
-            } catch { state.withLock { $0.mistakes.append("write: \(error)") } }
+            } catch {
+                state.withLock { $0.mistakes.append("write: \(error)") }
+            }
             try? await Task.sleep(for: .milliseconds(1))
         }
     }
 
-    func stop() { state.withLock { $0.isOver = true } }
+    func stop() {
+        state.withLock { $0.isOver = true }
+    }
 
     /// Returns the figures that were collected since the previous call.
     func takeStatistics() -> Statistics {
