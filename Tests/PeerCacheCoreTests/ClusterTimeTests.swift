@@ -107,9 +107,11 @@ import Testing
                 }
             }
             for other in others {
-                #expect(other.restarts == 0 && other.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+                #expect(other.restarts == 0, "\(left) others")
+                #expect(other.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
             }
-            #expect(paused.restarts == 0 && paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
+            #expect(paused.restarts == 0, "\(left) others")
+            #expect(paused.milliseconds(at: 60 * Self.second) == 0, "\(left) others")
         }
     }
 
@@ -136,9 +138,11 @@ import Testing
             }
             let now = 100 * Self.second
             for peer in cluster {
-                #expect(peer.restarts == 0 && abs(peer.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
+                #expect(peer.restarts == 0, "replay: PEERCACHE_SEED=\(seed)")
+                #expect(abs(peer.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
             }
-            #expect(abs(wrong.milliseconds(at: now)) <= 10_000 && wrong.restarts <= 1, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(abs(wrong.milliseconds(at: now)) <= 10_000, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(wrong.restarts <= 1, "replay: PEERCACHE_SEED=\(seed)")
         }
     }
 

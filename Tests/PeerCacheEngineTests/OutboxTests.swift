@@ -23,13 +23,15 @@ import PeerCacheTestTraits
         let first = outbox.nextBatch()
         outbox.enqueue(key(1), hash: 1, stamp(2))
         let none = outbox.nextBatch()
-        #expect(first.changes.map(\.key) == [key(1)] && none.isEmpty)  // The key's first change is still in flight.
+        #expect(first.changes.map(\.key) == [key(1)])
+        #expect(none.isEmpty)  // The key's first change is still in flight.
         _ = outbox.acknowledge(first)
         #expect(outbox.covers(key(1)))
         let second = outbox.nextBatch()
         #expect(second.changes.map(\.stamp) == [stamp(2)])
         _ = outbox.acknowledge(second)
-        #expect(!outbox.covers(key(1)) && outbox.isEmpty)
+        #expect(!outbox.covers(key(1)))
+        #expect(outbox.isEmpty)
     }
 
     /// A key's value is read from the store when the key is sent. If the key were sent before its write was stored, the destination would
@@ -41,7 +43,9 @@ import PeerCacheTestTraits
         let none = outbox.nextBatch()
         outbox.stored(key(1))
         let stillNone = outbox.nextBatch()
-        #expect(none.isEmpty && stillNone.isEmpty && outbox.covers(key(1)))
+        #expect(none.isEmpty)
+        #expect(stillNone.isEmpty)
+        #expect(outbox.covers(key(1)))
         outbox.stored(key(1))
         let batch = outbox.nextBatch()
         #expect(batch.changes.map(\.stamp) == [stamp(2)])
@@ -51,7 +55,8 @@ import PeerCacheTestTraits
         let early = outbox.nextBatch()
         outbox.stored(key(1))
         let last = outbox.nextBatch()
-        #expect(early.isEmpty && last.changes.map(\.stamp) == [stamp(3)])
+        #expect(early.isEmpty)
+        #expect(last.changes.map(\.stamp) == [stamp(3)])
         _ = outbox.acknowledge(last)
         #expect(outbox.isEmpty)
     }
@@ -74,7 +79,8 @@ import PeerCacheTestTraits
             }
             isLost.toggle()
         }
-        #expect(acknowledged.count == 300 && outbox.isEmpty)
+        #expect(acknowledged.count == 300)
+        #expect(outbox.isEmpty)
     }
 
     @Test func queueStaysBoundedUnderAStandingBacklog() {
@@ -113,9 +119,12 @@ import PeerCacheTestTraits
             number += 1
         }
         #expect(10...100 ~= number)
-        #expect(outbox.covers(key(9999)) && outbox.covers(key(9999, cache: 1)) && !outbox.covers(key(9999, cache: 2)))
+        #expect(outbox.covers(key(9999)))
+        #expect(outbox.covers(key(9999, cache: 1)))
+        #expect(!outbox.covers(key(9999, cache: 2)))
         let batch = outbox.nextBatch()
-        #expect(Set(batch.clears.map(\.cache)) == [CacheIndex(0), CacheIndex(1)] && batch.changes.isEmpty)
+        #expect(Set(batch.clears.map(\.cache)) == [CacheIndex(0), CacheIndex(1)])
+        #expect(batch.changes.isEmpty)
         #expect(batch.clears.allSatisfy { $0.stamp == stamp(UInt64(number + 1)) })
         _ = outbox.acknowledge(batch)
         #expect(outbox.isEmpty)
@@ -127,12 +136,14 @@ import PeerCacheTestTraits
         outbox.enqueue(key(2), hash: 1, stamp(5))
         outbox.clear(CacheIndex(0), upTo: stamp(3))
         let clearBatch = outbox.nextBatch()
-        #expect(clearBatch.clears.count == 1 && clearBatch.changes.isEmpty)
+        #expect(clearBatch.clears.count == 1)
+        #expect(clearBatch.changes.isEmpty)
         outbox.clear(CacheIndex(0), upTo: stamp(4))
         _ = outbox.acknowledge(clearBatch)
         #expect(outbox.covers(key(1)))  // The second clear is still pending.
         _ = outbox.acknowledge(outbox.nextBatch())
-        #expect(!outbox.covers(key(1)) && outbox.covers(key(2)))
+        #expect(!outbox.covers(key(1)))
+        #expect(outbox.covers(key(2)))
         let rest = outbox.nextBatch()
         #expect(rest.changes.map(\.key) == [key(2)])
     }
@@ -180,7 +191,8 @@ import PeerCacheTestTraits
         for waiter in outbox.releaseWaiters() + outbox.releaseWaiters() {
             waiter()
         }
-        #expect(calls.withLock { $0 } == 4 && outbox.covers(key(1)))
+        #expect(calls.withLock { $0 } == 4)
+        #expect(outbox.covers(key(1)))
     }
 }
 
@@ -204,14 +216,15 @@ import PeerCacheTestTraits
             backoffs.append(now - start)
             // A brief connection does not reset the backoff.
             link.connected(at: now)
-            #expect(link.isUp && link.connectingSince == nil)
+            #expect(link.isUp)
+            #expect(link.connectingSince == nil)
             link.failed(at: now, jitter: 0)
             now += 3 * second
         }
-        #expect(
-            backoffs == backoffs.sorted() && backoffs[0] <= TierLink.minBackoff && backoffs[7] <= TierLink.maxBackoff
-                && backoffs[7] > second
-        )
+        #expect(backoffs == backoffs.sorted())
+        #expect(backoffs[0] <= TierLink.minBackoff)
+        #expect(backoffs[7] <= TierLink.maxBackoff)
+        #expect(backoffs[7] > second)
         _ = link.beginConnecting(at: now)
         link.connected(at: now)
         now += 10 * second
@@ -233,6 +246,7 @@ import PeerCacheTestTraits
         link.failed(at: 520 * second, jitter: 0)
         _ = link.beginConnecting(at: 530 * second)
         link.connected(at: 530 * second)
-        #expect(link.outage(at: 589 * second) == 10 * second && link.outage(at: 591 * second) == nil)
+        #expect(link.outage(at: 589 * second) == 10 * second)
+        #expect(link.outage(at: 591 * second) == nil)
     }
 }

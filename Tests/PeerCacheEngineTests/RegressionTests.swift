@@ -23,7 +23,8 @@ import PeerCacheTestTraits
             }
             for cache in caches {
                 let found = try await cache.getMany(0..<64)
-                #expect(found.count == 64 && found.values.allSatisfy { $0 == value })
+                #expect(found.count == 64)
+                #expect(found.values.allSatisfy { $0 == value })
             }
             #expect(peers.allSatisfy { $0.snapshot().peerErrors == 0 })
         }

@@ -82,7 +82,8 @@ import PeerCacheTestTraits
     ])
     func staleWindowsFollowDirectivesUpToStaleFor(control: String, stale: UInt64, error: UInt64) throws {
         let parsed = try #require(try parsePolicy(control))
-        #expect(parsed.staleWhileRevalidateMilliseconds == stale * 1000 && parsed.staleIfErrorMilliseconds == error * 1000)
+        #expect(parsed.staleWhileRevalidateMilliseconds == stale * 1000)
+        #expect(parsed.staleIfErrorMilliseconds == error * 1000)
     }
 
     @Test func codecRoundTripsEveryEntryKind() throws {
@@ -103,11 +104,12 @@ import PeerCacheTestTraits
         )
         let bytes = try ValueCodec.cachedResponse.encode(.page(page))
         guard case .page(let decoded) = try ValueCodec.cachedResponse.decode(bytes) else { throw MalformedResponseError() }
-        #expect(
-            decoded.response.headers == page.response.headers && decoded.body == page.body && decoded.policy == policy
-                && decoded.generatedAt == 77
-        )
-        #expect(decoded.status.code == 404 && decoded.status.reasonPhrase == "Gone away")
+        #expect(decoded.response.headers == page.response.headers)
+        #expect(decoded.body == page.body)
+        #expect(decoded.policy == policy)
+        #expect(decoded.generatedAt == 77)
+        #expect(decoded.status.code == 404)
+        #expect(decoded.status.reasonPhrase == "Gone away")
         // Decoding must fail if the bytes are truncated anywhere before the body.
         for count in 0..<(bytes.readableBytes - 4) {
             #expect(throws: MalformedResponseError.self) {
@@ -118,7 +120,8 @@ import PeerCacheTestTraits
         guard case .varies(let other) = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.varies(variants))) else {
             throw MalformedResponseError()
         }
-        #expect(other.id == variants.id && other.headerNames == variants.headerNames)
+        #expect(other.id == variants.id)
+        #expect(other.headerNames == variants.headerNames)
         guard case .uncacheable = try ValueCodec.cachedResponse.decode(try ValueCodec.cachedResponse.encode(.uncacheable)) else {
             throw MalformedResponseError()
         }

@@ -24,7 +24,9 @@ import Testing
         }
         clock.advance(by: .milliseconds(20_500))
         let denied = try await site.send("/", .get, [.authorization: "ada"])
-        #expect(denied.status == .tooManyRequests && denied.headers[.retryAfter] == "40" && denied.body.isEmpty)
+        #expect(denied.status == .tooManyRequests)
+        #expect(denied.headers[.retryAfter] == "40")
+        #expect(denied.body.isEmpty)
         #expect(try await site.send("/", .get, [.authorization: "bob"]).status == .ok)
         for _ in 0..<3 {
             #expect(try await site.send("/").status == .ok)

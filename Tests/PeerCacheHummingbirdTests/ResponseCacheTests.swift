@@ -105,7 +105,8 @@ import PeerCacheTestTraits
                 lifetimes.append(.milliseconds(try #require(try await caches[0].pages.explain(key).ttlLeftMilliseconds)))
             }
             #expect(lifetimes.allSatisfy { $0 > .seconds(400) && $0 <= .seconds(1001) })
-            #expect(lifetimes.contains { $0 < .seconds(750) } && lifetimes.contains { $0 > .seconds(750) })
+            #expect(lifetimes.contains { $0 < .seconds(750) })
+            #expect(lifetimes.contains { $0 > .seconds(750) })
         }
     }
 
@@ -119,7 +120,8 @@ import PeerCacheTestTraits
             func nearHits() -> UInt64? {
                 peers[0].snapshot().caches["products"]?.nearHits
             }
-            #expect(products.peek(1) == "chair" && nearHits() == 1)
+            #expect(products.peek(1) == "chair")
+            #expect(nearHits() == 1)
             #expect(try await Site(router).send("/a").body == "chair")
             #expect(nearHits() == 1)
         }
@@ -142,8 +144,11 @@ import PeerCacheTestTraits
             }
             for site in sites {
                 let answer = try await site.send("/a")
-                #expect(answer.status == .ok && answer.body == "/a 1" && answer.headers[.age] != nil)
-                #expect(answer.headers[.contentLength] == "4" && answer.headers[.cacheControl] == "max-age=60")
+                #expect(answer.status == .ok)
+                #expect(answer.body == "/a 1")
+                #expect(answer.headers[.age] != nil)
+                #expect(answer.headers[.contentLength] == "4")
+                #expect(answer.headers[.cacheControl] == "max-age=60")
             }
             // Requests with a different URL, host or method do not get the cached page.
             #expect(try await sites[0].send("/b").body == "/b 2")
@@ -194,10 +199,8 @@ import PeerCacheTestTraits
 
             let page = try await sites[0].send("/p").body
             let same = try await sites[0].send("/p", host: "SHOP").body
-            #expect(
-                try await sites[0].send("/p").body == same && page != same,
-                "the first response identifies the headers that the page varies on"
-            )
+            #expect(try await sites[0].send("/p").body == same, "the first response identifies the headers that the page varies on")
+            #expect(page != same, "the first response identifies the headers that the page varies on")
             try await caches[0].remove("/p", host: "Shop")
             #expect(try await sites[0].send("/p").body != same)
             // A request whose key would be too long bypasses the cache instead of failing.
@@ -242,9 +245,12 @@ import PeerCacheTestTraits
         } _: { sites, _ in
             for _ in 0..<3 {
                 let gzip = try await sites[0].send("/p", .get, [.acceptEncoding: "gzip"])
-                #expect(gzip.body.hasPrefix("gzip") && gzip.headers[.contentEncoding] == "gzip" && gzip.headers[.vary] == "Accept-Encoding")
+                #expect(gzip.body.hasPrefix("gzip"))
+                #expect(gzip.headers[.contentEncoding] == "gzip")
+                #expect(gzip.headers[.vary] == "Accept-Encoding")
                 let plain = try await sites[0].send("/p")
-                #expect(plain.body.hasPrefix("plain") && !plain.headers.contains(.contentEncoding))
+                #expect(plain.body.hasPrefix("plain"))
+                #expect(!plain.headers.contains(.contentEncoding))
             }
             #expect(gate.calls == 3)
         }
@@ -361,8 +367,10 @@ import PeerCacheTestTraits
                 let tag = try #require(try await sites[0].send(path).headers[.eTag])
                 for condition in [tag, "*", "\"other\", \(tag)"] {
                     let answer = try await sites[0].send(path, .get, [.ifNoneMatch: condition])
-                    #expect(answer.status == .notModified && answer.body.isEmpty)
-                    #expect(answer.headers[.eTag] == tag && answer.headers[.cacheControl] == "max-age=60")
+                    #expect(answer.status == .notModified)
+                    #expect(answer.body.isEmpty)
+                    #expect(answer.headers[.eTag] == tag)
+                    #expect(answer.headers[.cacheControl] == "max-age=60")
                 }
                 #expect(try await sites[0].send(path, .get, [.ifNoneMatch: "\"other\""]).body == "page")
             }
@@ -392,7 +400,10 @@ import PeerCacheTestTraits
             #expect(gate.calls == 2, "a response to HEAD is not cached")
             #expect(try await sites[0].send("/p").body == "page 3")
             let head = try await sites[0].send("/p", .head)
-            #expect(head.body.isEmpty && head.headers[.contentLength] == "6" && head.headers[.age] != nil && gate.calls == 3)
+            #expect(head.body.isEmpty)
+            #expect(head.headers[.contentLength] == "6")
+            #expect(head.headers[.age] != nil)
+            #expect(gate.calls == 3)
         }
     }
 
@@ -458,10 +469,12 @@ import PeerCacheTestTraits
             var pages: Set<String> = []
             for headers in names {
                 let answers = [try await sites[0].send("/p", .get, headers), try await sites[1].send("/p", .get, headers)]
-                #expect(answers[0].body == answers[1].body && answers[0].body.hasPrefix(headers[.acceptLanguage] ?? "none"))
+                #expect(answers[0].body == answers[1].body)
+                #expect(answers[0].body.hasPrefix(headers[.acceptLanguage] ?? "none"))
                 pages.insert(answers[0].body)
             }
-            #expect(gate.calls == calls && pages.count == 4)
+            #expect(gate.calls == calls)
+            #expect(pages.count == 4)
             try await caches[1].remove("/p", host: "shop")
             try await eventually("the near-cache entries are invalidated") {
                 try await !pages.contains(sites[0].send("/p", .get, names[1]).body)

@@ -97,7 +97,9 @@ import PeerCacheTestTraits
             for peer in peers {
                 let status = try #require(peer.metrics.recent.json(peer.statistics))
                 let text = String(decoding: status, as: UTF8.self)
-                #expect(text.contains("\"persist\"") && !text.contains(id) && text.contains("\"hotKeys\":[]"))
+                #expect(text.contains("\"persist\""))
+                #expect(!text.contains(id))
+                #expect(text.contains("\"hotKeys\":[]"))
             }
         }
     }
@@ -119,7 +121,8 @@ import PeerCacheTestTraits
 
             try await driver.set(key: "changed", value: "Ada 3", expires: nil)
             let changed = try #require(try await driver.getWithTTL(key: "changed", as: String.self))
-            #expect(changed.object == "Ada 3" && changed.ttl.map { $0 <= .seconds(600) } == true, "the original expiry is preserved")
+            #expect(changed.object == "Ada 3", "the original expiry is preserved")
+            #expect(changed.ttl.map { $0 <= .seconds(600) } == true, "the original expiry is preserved")
 
             try await driver.remove(key: "removed")
             #expect(try await driver.get(key: "removed", as: String.self) == nil)

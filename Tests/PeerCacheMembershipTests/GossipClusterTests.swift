@@ -56,7 +56,8 @@ import PeerCacheTestTraits
         let successor = try network.start(at: Self.addresses[2], discovery: Self.addresses)
         let took = network.advance(upTo: .seconds(3)) { $0.agrees }
         #expect(took != nil, "seed \(seed)")
-        #expect(network.status(of: 2, at: 0) == .dead && network.status(of: successor, at: 0) == .alive, "seed \(seed)")
+        #expect(network.status(of: 2, at: 0) == .dead, "seed \(seed)")
+        #expect(network.status(of: successor, at: 0) == .alive, "seed \(seed)")
     }
 
     @Test(arguments: [31, 32, 33] as [UInt64]) func partitionHealsToOneView(seed: UInt64) throws {
@@ -134,7 +135,8 @@ import PeerCacheTestTraits
         try network.start(at: Self.addresses[1], discovery: [])
         try network.start(at: Self.addresses[2], discovery: stale)
         network.advance(by: .seconds(20))
-        #expect(network.placed(0).count == 1 && network.placed(2).count == 1, "seed \(seed)")
+        #expect(network.placed(0).count == 1, "seed \(seed)")
+        #expect(network.placed(2).count == 1, "seed \(seed)")
         for index in 0..<3 {
             network.setDiscovery(Array(Self.addresses[..<3]), at: index)
         }
@@ -219,6 +221,7 @@ import PeerCacheTestTraits
         }
         let first = try run()
         let second = try run()
-        #expect(first.count > 500 && first == second)
+        #expect(first.count > 500)
+        #expect(first == second)
     }
 }

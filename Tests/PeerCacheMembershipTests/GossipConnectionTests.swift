@@ -25,7 +25,8 @@ import PeerCacheTestTraits
                 false
             }
         }
-        #expect(effects.events == [.joined(peer)] && digests.count == 1)
+        #expect(effects.events == [.joined(peer)])
+        #expect(digests.count == 1)
         let gossiped = effects.claims(3).filter { $0.id == peer.id }
         #expect(gossiped.map(\.record) == [peer], "the record is gossiped immediately")
         #expect(bench.machine.connection(to: peer.id) == 2)
@@ -51,7 +52,9 @@ import PeerCacheTestTraits
         _ = bench.handle(.connection(connection, .resetByPeer))
         let broken = bench.now
         let first = try #require(bench.nextDial())
-        #expect(first.address == peer.address && first.expecting == peer.id && bench.now - broken <= .milliseconds(21))
+        #expect(first.address == peer.address)
+        #expect(first.expecting == peer.id)
+        #expect(bench.now - broken <= .milliseconds(21))
     }
 
     @Test func backoffDoublesUpToFiveSeconds() throws {
@@ -65,9 +68,12 @@ import PeerCacheTestTraits
             id = try #require(bench.nextDial()).id
             waits.append(bench.now - failed)
         }
-        #expect(waits[0] >= .milliseconds(20) && waits[0] <= .milliseconds(26))
-        #expect(waits[3] >= .milliseconds(160) && waits[3] <= .milliseconds(201))
-        #expect(waits[11] >= .seconds(5) && waits[11] <= .milliseconds(6_251))
+        #expect(waits[0] >= .milliseconds(20))
+        #expect(waits[0] <= .milliseconds(26))
+        #expect(waits[3] >= .milliseconds(160))
+        #expect(waits[3] <= .milliseconds(201))
+        #expect(waits[11] >= .seconds(5))
+        #expect(waits[11] <= .milliseconds(6_251))
     }
 
     @Test func newConnectionReplacesUnresponsiveOne() throws {
@@ -133,7 +139,8 @@ import PeerCacheTestTraits
             return bench.handle(.message(.summary(summary), from: peer.id, on: connection)).sent(to: 7).contains(.fetch([entry.id]))
         }
         let first = bench.accept(peer)
-        #expect(fetches(on: first) && !fetches(on: first))
+        #expect(fetches(on: first))
+        #expect(!fetches(on: first))
         _ = bench.handle(.connection(first, .closedByPeer(.duplicate)))
         #expect(fetches(on: bench.accept(peer)))
     }
@@ -153,7 +160,8 @@ import PeerCacheTestTraits
             let before = bench.now
             #expect(bench.handle(.connection(connection, .closedByPeer(.protocolError))).traces.isEmpty, "no crash vote starts")
             connection = try #require(bench.nextDial()).id
-            #expect(bench.now - before >= .seconds(pause) && bench.now - before < .milliseconds(pause * 1000 + 30))
+            #expect(bench.now - before >= .seconds(pause))
+            #expect(bench.now - before < .milliseconds(pause * 1000 + 30))
             _ = bench.handle(.connection(connection, .established(peer)))
         }
     }
@@ -169,7 +177,8 @@ import PeerCacheTestTraits
         for _ in 0..<5 {
             let dial = try #require(bench.nextDial())
             let refused = bench.handle(.connection(dial.id, .refused))
-            #expect(refused.events.isEmpty && refused.traces.isEmpty)
+            #expect(refused.events.isEmpty)
+            #expect(refused.traces.isEmpty)
         }
     }
 
@@ -179,7 +188,8 @@ import PeerCacheTestTraits
         _ = bench.handle(.connection(connection, .timedOut))
         bench.now = bench.now + .seconds(30)
         let effects = bench.handle(.tick)
-        #expect(effects.events.isEmpty && bench.status(7) == .alive)
+        #expect(effects.events.isEmpty)
+        #expect(bench.status(7) == .alive)
         #expect(
             effects.traces.contains {
                 if case .stoodStill = $0 {
@@ -203,20 +213,21 @@ import PeerCacheTestTraits
         _ = bench.handle(.message(.updates(placement: 0, [claim]), from: others[2].id, on: connections[2]))
         _ = bench.handle(.message(.relay(sequence: 1, target: others[4].id, updates: []), from: others[3].id, on: connections[3]))
         _ = bench.advance(by: .milliseconds(350))
-        #expect(bench.status(11) == .suspect && !bench.machine.isQuiescent)
+        #expect(bench.status(11) == .suspect)
+        #expect(!bench.machine.isQuiescent)
 
         let passed = pause.nanosecondsSaturating
         bench.now = Instant(nanoseconds: bench.now.nanoseconds + passed, hlc: bench.now.hlc + UInt64(passed / 1_000_000) << 16)
         let effects = bench.handle(.tick)
+        #expect(effects.count < 200)
         #expect(
-            effects.count < 200
-                && effects.traces.contains {
-                    if case .stoodStill = $0 {
-                        true
-                    } else {
-                        false
-                    }
+            effects.traces.contains {
+                if case .stoodStill = $0 {
+                    true
+                } else {
+                    false
                 }
+            }
         )
         #expect(effects.events.isEmpty, "no member is suspected or declared dead")
         #expect(try #require(bench.machine.nextDeadline) > bench.now)
@@ -254,7 +265,8 @@ import PeerCacheTestTraits
         var effects = bench.handle(.message(table, from: GossipBench.id(1), on: connection))
         effects += bench.advance(by: .milliseconds(150))
         let waiting = members.filter { !effects.dialled.contains($0.address) }
-        #expect(effects.dialled.count == 4 && waiting.count == 6)
+        #expect(effects.dialled.count == 4)
+        #expect(waiting.count == 6)
         for (index, member) in waiting.enumerated() where index != unconnected {
             _ = bench.accept(member)
         }
@@ -268,7 +280,8 @@ import PeerCacheTestTraits
         for evidence in [GossipMachine.ConnectionOutcome.refused, .resetByPeer, .closedByPeer(nil), .timedOut, .foreign(.secret)] {
             #expect(bench.handle(.connection(99, evidence)).isEmpty)
         }
-        #expect(bench.handle(.tick).isEmpty && bench.handle(.tick).isEmpty)
+        #expect(bench.handle(.tick).isEmpty)
+        #expect(bench.handle(.tick).isEmpty)
         #expect(bench.handle(.connection(connection, .established(peer))).isEmpty)
         bench.now = .zero  // The time may go backwards by any amount.
         #expect(bench.handle(.tick).isEmpty)

@@ -59,16 +59,15 @@ import PeerCacheTestTraits
     @Test func twoWatchersRefusedForHalfASecondConfirmCrash() throws {
         let (bench, connections) = try bench([3, 7, 8])
         let broken = breakConnection(bench, connections, answering: [3, 8])
-        #expect(broken.traces == [.caseOpened(peer.id)] && broken.events.isEmpty, "a broken connection is not a vote")
+        #expect(broken.traces == [.caseOpened(peer.id)], "a broken connection is not a vote")
+        #expect(broken.events.isEmpty, "a broken connection is not a vote")
         let first = refuse(bench, answering: [3, 8], for: .milliseconds(450))
         #expect(first.events == [.suspected(peer.id)])
         #expect(first.accusations.contains(Accusation(.accuse, peer.id, incarnation: 1)))
         #expect(!first.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)), "not before 500 ms")
         let second = refuse(bench, answering: [3, 8], for: .milliseconds(200))
-        #expect(
-            second.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)) && second.events.isEmpty,
-            "one vote does not declare a member dead"
-        )
+        #expect(second.accusations.contains(Accusation(.vote, peer.id, incarnation: 1)), "one vote does not declare a member dead")
+        #expect(second.events.isEmpty, "one vote does not declare a member dead")
         #expect(vote(bench, 3, connections).events == [.dead(peer.id, cause: .crashed)])
     }
 
@@ -102,7 +101,8 @@ import PeerCacheTestTraits
         // A completed handshake does not prove that the member is alive, because the member may have died right after sending its part. The
         // machine therefore pings the member on the new connection.
         let connected = bench.handle(.connection(GossipMachine.inbound(50), .established(peer)))
-        #expect(!connected.traces.contains(.caseClosed(peer.id)) && connected.accusations.isEmpty)
+        #expect(!connected.traces.contains(.caseClosed(peer.id)))
+        #expect(connected.accusations.isEmpty)
         let answered = bench.answer(connected, of: [7])
         #expect(answered.traces.contains(.caseClosed(peer.id)))
         #expect(answered.accusations.contains(Accusation(.objection, peer.id, incarnation: 1)))
@@ -118,7 +118,8 @@ import PeerCacheTestTraits
         _ = breakConnection(bench, connections, answering: [3, 8])
         _ = refuse(bench, answering: [3, 8], for: .milliseconds(700))
         #expect(vote(bench, 8, connections, .objection).traces == [.caseClosed(peer.id)])
-        #expect(vote(bench, 3, connections).events.isEmpty && bench.status(7) == .suspect)
+        #expect(vote(bench, 3, connections).events.isEmpty)
+        #expect(bench.status(7) == .suspect)
     }
 
     @Test func higherIncarnationCancelsCrashVote() throws {

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
             _ = self.receive(bench, [member(7, one, known, at: bench)], on: connection)
             _ = self.receive(bench, [member(7, two, received, at: bench)], on: connection)
             let stored = try #require(bench.machine.snapshot().member(GossipBench.id(7)))
-            #expect(stored.status == result && stored.record.incarnation == incarnation, "\(known) \(one), \(received) \(two)")
+            #expect(stored.status == result, "\(known) \(one), \(received) \(two)")
+            #expect(stored.record.incarnation == incarnation, "\(known) \(one), \(received) \(two)")
         }
     }
 
@@ -92,7 +93,8 @@ import PeerCacheTestTraits
             _ = receive(other, [entry], on: second)
         }
         let views = (one.machine.snapshot(), other.machine.snapshot())
-        #expect(views.0.members == views.1.members && views.0.digest == views.1.digest, "seed \(seed)")
+        #expect(views.0.members == views.1.members, "seed \(seed)")
+        #expect(views.0.digest == views.1.digest, "seed \(seed)")
         #expect(views.0.members.map(\.record.id) == views.0.members.map(\.record.id).sorted())
     }
 
@@ -114,9 +116,11 @@ import PeerCacheTestTraits
         let accused = bench.accept(GossipBench.record(7))
         let death = member(7, 1, .dead, at: bench)
         let effects = receive(bench, [death], on: connection)
-        #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: sender)] && effects.events.isEmpty)
+        #expect(effects.traces == [.verdictChallenged(GossipBench.id(7), by: sender)])
+        #expect(effects.events.isEmpty)
         let challenge = try #require(effects.pings(7).first)
-        #expect(challenge.claims.map(\.status) == [.dead] && challenge.connection == accused)
+        #expect(challenge.claims.map(\.status) == [.dead])
+        #expect(challenge.connection == accused)
         #expect(effects.dialled == [GossipNetwork.address(7)], "the member is also challenged over a new connection")
         #expect(bench.status(7) == .alive)
         // The member does not respond for 400 ms, so the report is applied.
@@ -131,7 +135,8 @@ import PeerCacheTestTraits
         let challenge = try #require(receive(bench, [member(7, 1, .dead, at: bench)], on: connection).pings(7).first)
         let ack = GossipMessage.ack(sequence: challenge.sequence, placement: 0, updates: [])
         _ = bench.handle(.message(ack, from: GossipBench.id(7), on: accused))
-        #expect(bench.advance(by: .milliseconds(900)).events.isEmpty && bench.status(7) == .alive)
+        #expect(bench.advance(by: .milliseconds(900)).events.isEmpty)
+        #expect(bench.status(7) == .alive)
     }
 
     @Test func deathReportAboutUnresponsiveMemberIsApplied() throws {
@@ -167,10 +172,12 @@ import PeerCacheTestTraits
     @Test func lateReportOfOwnDeathIsRefutedAgain() throws {
         let bench = try GossipBench()
         let connection = bench.accept(GossipBench.record(3))
-        #expect(receive(bench, [member(5, 1, .suspect, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 2)
+        #expect(receive(bench, [member(5, 1, .suspect, at: bench)], on: connection).events.isEmpty)
+        #expect(bench.machine.me.incarnation == 2)
         #expect(receive(bench, [member(5, 1, .dead, at: bench)], on: connection).events == [.selfRefuted])
         #expect(bench.machine.me.incarnation == 3)
-        #expect(receive(bench, [member(5, 1, .dead, at: bench)], on: connection).events.isEmpty && bench.machine.me.incarnation == 3)
+        #expect(receive(bench, [member(5, 1, .dead, at: bench)], on: connection).events.isEmpty)
+        #expect(bench.machine.me.incarnation == 3)
     }
 
     @Test func reportOfOwnDeathIsRefuted() throws {
@@ -182,9 +189,11 @@ import PeerCacheTestTraits
         let sent = effects.claims(3).filter { $0.id == GossipBench.id(5) }
         #expect(sent.contains { $0.incarnation == 2 && $0.status == .alive }, "the refutation is sent to the accuser immediately")
         let again = receive(bench, [member(5, 1, .dead, at: bench)], on: connection)
-        #expect(again.events.isEmpty && bench.machine.me.incarnation == 2, "a stale accusation is ignored")
+        #expect(again.events.isEmpty, "a stale accusation is ignored")
+        #expect(bench.machine.me.incarnation == 2, "a stale accusation is ignored")
         let suspected = receive(bench, [member(5, 2, .suspect, at: bench)], on: connection)
-        #expect(suspected.events.isEmpty && bench.machine.me.incarnation == 3, "a suspected peer keeps its slots, so no event is emitted")
+        #expect(suspected.events.isEmpty, "a suspected peer keeps its slots, so no event is emitted")
+        #expect(bench.machine.me.incarnation == 3, "a suspected peer keeps its slots, so no event is emitted")
     }
 
     @Test func challengeIsAcknowledgedWithRefutation() throws {
@@ -194,7 +203,9 @@ import PeerCacheTestTraits
         let ping = GossipMessage.ping(sequence: 9, placement: bench.machine.snapshot().digest, updates: [accusation])
         let effects = bench.handle(.message(ping, from: sender, on: connection))
         let ack = try #require(effects.acks(3).first)
-        #expect(ack.sequence == 9 && ack.claims.first?.id == GossipBench.id(5) && ack.claims.first?.incarnation == 2)
+        #expect(ack.sequence == 9)
+        #expect(ack.claims.first?.id == GossipBench.id(5))
+        #expect(ack.claims.first?.incarnation == 2)
     }
 
     /// Updates usually omit the record, so a receiver that lacks it has to fetch it.
@@ -221,7 +232,8 @@ import PeerCacheTestTraits
             let connection = bench.accept(GossipBench.record(3))
             let claim = [member(5, incarnation, status, at: bench)]
             let events = receive(bench, claim, on: connection).events
-            #expect(events.contains(.duplicateSuspected) && !events.contains(.duplicateIdentity), "\(status) \(incarnation)")
+            #expect(events.contains(.duplicateSuspected), "\(status) \(incarnation)")
+            #expect(!events.contains(.duplicateIdentity), "\(status) \(incarnation)")
             #expect(!receive(bench, claim, on: connection).events.contains(.duplicateSuspected), "one event per 10 minutes")
         }
     }
@@ -236,17 +248,16 @@ import PeerCacheTestTraits
             duplicate.record.address = GossipNetwork.address(9)
             duplicate.record.hlc = 77
             let effects = receive(bench, [duplicate], on: connection)
-            #expect(
-                effects.events.contains(.duplicateSuspected) && !effects.events.contains(.duplicateIdentity),
-                "\(status) \(incarnation)"
-            )
+            #expect(effects.events.contains(.duplicateSuspected), "\(status) \(incarnation)")
+            #expect(!effects.events.contains(.duplicateIdentity), "\(status) \(incarnation)")
             #expect(effects.dialled == [GossipNetwork.address(9)])
             #expect(
                 bench.machine.me.incarnation > incarnation,
                 "the incarnation must increase, or peers would keep the record that arrived first"
             )
             let again = receive(bench, [duplicate], on: connection)
-            #expect(again.dialled.isEmpty && again.events.isEmpty, "one dial per second, one event per 10 minutes")
+            #expect(again.dialled.isEmpty, "one dial per second, one event per 10 minutes")
+            #expect(again.events.isEmpty, "one dial per second, one event per 10 minutes")
         }
     }
 
@@ -256,7 +267,8 @@ import PeerCacheTestTraits
         let claim = MemberUpdate(member(5, 9, .alive, at: bench), withRecord: false)
         let message = GossipMessage.updates(placement: bench.machine.snapshot().digest, [claim])
         let effects = bench.handle(.message(message, from: sender, on: connection))
-        #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])) && effects.dialled.isEmpty)
+        #expect(effects.sent(to: 3).contains(.fetch([GossipBench.id(5)])))
+        #expect(effects.dialled.isEmpty)
     }
 
     @Test func joinerWithTakenOriginTagReceivesExistingRecord() throws {
@@ -288,7 +300,8 @@ import PeerCacheTestTraits
         var existing = MemberRecord(id: PeerID(high: 78, low: 5), address: GossipNetwork.address(77))
         existing.hlc = startedAt
         let effects = receive(bench, [Member(existing, status: .alive)], on: bench.accept(GossipBench.record(3)))
-        #expect(effects.dialled == [existing.address] && !effects.events.contains(.duplicateIdentity))
+        #expect(effects.dialled == [existing.address])
+        #expect(!effects.events.contains(.duplicateIdentity))
         let dial = try #require(effects.dialIDs.first)
         let connected = bench.handle(.connection(dial, .established(existing)))
         #expect(connected.events == (startedAt < me.hlc ? [.duplicateIdentity] : []))
@@ -303,11 +316,11 @@ import PeerCacheTestTraits
         #expect(bench.handle(.message(table, from: sender, on: connection + 1)).isEmpty)
         let many = GossipMessage.sync(Array(repeating: member(7, 1, .alive, at: bench), count: 4_097))
         let effects = bench.handle(.message(many, from: sender, on: connection))
-        #expect(effects.traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil)
+        #expect(effects.traces == [.messageTooLarge(from: sender, members: 4_097)])
+        #expect(bench.status(7) == nil)
         let updates = Array(repeating: member(7, 1, .alive, at: bench), count: 4_097)
-        #expect(
-            receive(bench, updates, on: connection).traces == [.messageTooLarge(from: sender, members: 4_097)] && bench.status(7) == nil
-        )
+        #expect(receive(bench, updates, on: connection).traces == [.messageTooLarge(from: sender, members: 4_097)])
+        #expect(bench.status(7) == nil)
     }
 
     @Test func tableSizeIsBounded() throws {
@@ -331,7 +344,8 @@ import PeerCacheTestTraits
         var effects = receive(bench, (40..<55).map { member($0, 1, .alive, at: bench) }, on: connection)
         effects += receive(bench, (55..<70).map { member($0, 1, .alive, at: bench) }, on: connection)
         #expect(bench.machine.snapshot().members.count == 20)
-        #expect(effects.traces.count == 12 && effects.traces.first == .tableFull(GossipBench.id(58)))
+        #expect(effects.traces.count == 12)
+        #expect(effects.traces.first == .tableFull(GossipBench.id(58)))
     }
 
     @Test(arguments: [MemberStatus.leaving, .dead, .suspect, .left]) func onlySuspectOrDeadCauseIsolation(status: MemberStatus) throws {
@@ -367,7 +381,8 @@ import PeerCacheTestTraits
         var events = receive(bench, former.map { Member($0, status: .alive) }, on: connections[0]).events
         events += bench.advance(by: .seconds(30), answering: [3, 7]).events
         for record in former {
-            #expect(events.contains(.suspected(record.id)) && bench.status(record.id.low) != .alive, "\(events)")
+            #expect(events.contains(.suspected(record.id)), "\(events)")
+            #expect(bench.status(record.id.low) != .alive, "\(events)")
         }
         #expect(!events.contains(.isolated))
     }
@@ -384,10 +399,13 @@ import PeerCacheTestTraits
         }
         events += receive(bench, [member(8, 2, .dead, at: bench)], on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 9, 10]).events
-        #expect(bench.status(7) == .dead && bench.status(8) == .dead && bench.status(9) == .alive)
+        #expect(bench.status(7) == .dead)
+        #expect(bench.status(8) == .dead)
+        #expect(bench.status(9) == .alive)
         events += receive(bench, [9, 10].map { member($0, 2, .leaving, at: bench) }, on: connections[0]).events
         events += bench.advance(by: .seconds(2), answering: [3, 9, 10]).events
-        #expect(!events.contains(.isolated) && events.contains(.leaving(GossipBench.id(10))))
+        #expect(!events.contains(.isolated))
+        #expect(events.contains(.leaving(GossipBench.id(10))))
     }
 
     /// The member table is full of departed members, and one message adds 300 new members. Each new member displaces the oldest departed
@@ -407,7 +425,8 @@ import PeerCacheTestTraits
         let newcomers = (0..<300).map { member(20_000 + $0, 1, .alive, at: bench) }
         _ = bench.handle(.message(.sync(newcomers), from: sender, on: connection))
         let members = bench.machine.snapshot().members
-        #expect(members.count == configuration.membersMax && members.count { $0.status == .alive } == 302)
+        #expect(members.count == configuration.membersMax)
+        #expect(members.count { $0.status == .alive } == 302)
         let retained = Set(deaths.sorted { $0.since < $1.since }.dropFirst(300).map(\.record.id))
         #expect(members.allSatisfy { $0.status == .alive || retained.contains($0.record.id) }, "the oldest dead members are purged")
     }
@@ -422,17 +441,18 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .dead)
         bench.now = Instant(nanoseconds: bench.now.nanoseconds, hlc: bench.now.hlc + GossipBench.hours(1))
         let effects = bench.advance(by: .seconds(1))
+        #expect(bench.status(7) == nil)
         #expect(
-            bench.status(7) == nil
-                && effects.contains {
-                    if case .event(.placementChanged) = $0 {
-                        true
-                    } else {
-                        false
-                    }
+            effects.contains {
+                if case .event(.placementChanged) = $0 {
+                    true
+                } else {
+                    false
                 }
+            }
         )
-        #expect(receive(bench, [death], on: connection).events.isEmpty && bench.status(7) == nil)
+        #expect(receive(bench, [death], on: connection).events.isEmpty)
+        #expect(bench.status(7) == nil)
         // A departure time in the future is clamped to the current time.
         _ = receive(bench, [Member(death.record, status: .dead, cause: .silent, since: .max)], on: connection)
         #expect(bench.machine.snapshot().member(GossipBench.id(7))?.since == bench.now.hlc)

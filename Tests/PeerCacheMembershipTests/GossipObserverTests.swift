@@ -29,10 +29,12 @@ import PeerCacheTestTraits
             Issue.record("\(effects)")
             return
         }
-        #expect(summary.entries.map(\.id) == [peer.id, GossipBench.id(5)] && summary.isComplete)
+        #expect(summary.entries.map(\.id) == [peer.id, GossipBench.id(5)])
+        #expect(summary.isComplete)
         let fetched = bench.handle(.observer(observer, .fetch([peer.id, observer]), on: connection))
         #expect(fetched == [.send(.sync([Member(peer, status: .alive)]), to: observer, on: connection)])
-        #expect(bench.machine.snapshot().members == before.members && bench.machine.connection(to: observer) == nil)
+        #expect(bench.machine.snapshot().members == before.members)
+        #expect(bench.machine.connection(to: observer) == nil)
         #expect(
             !bench.advance(by: .seconds(5), answering: [3]).contains {
                 if case .send(_, observer, _) = $0 {
@@ -143,7 +145,8 @@ import PeerCacheTestTraits
         #expect(bench.status(7) == .alive)
         _ = bench.advance(by: .seconds(6), answering: [3])
         _ = bench.handle(.message(.summary(list), from: peer.id, on: dial))
-        #expect(bench.status(7) == nil && bench.status(3) == .alive)
+        #expect(bench.status(7) == nil)
+        #expect(bench.status(3) == .alive)
     }
 
     /// The observer knows of a member that died at time 15. The peer that the observer polls reports a purge cutoff. The observer must

@@ -53,7 +53,9 @@ import PeerCacheTestTraits
             times.count == expected.count && zip(times, expected).allSatisfy { $0 >= .milliseconds($1 - 6) && $0 <= .milliseconds($1 + 6) }
         }
         #expect(near(seen, [0, 100, 200]), "\(seen)")
-        #expect(relayed.count == 3 && relayed.allSatisfy { $0.1 == 1 } && near(relayed.map(\.0), [300, 300, 300]), "\(relayed)")
+        #expect(relayed.count == 3, "\(relayed)")
+        #expect(relayed.allSatisfy { $0.1 == 1 }, "\(relayed)")
+        #expect(near(relayed.map(\.0), [300, 300, 300]), "\(relayed)")
         #expect(near(dials, [300, 400, 500, 600, 700, 800, 900]), "\(dials)")
     }
 
@@ -82,7 +84,8 @@ import PeerCacheTestTraits
             challenges += effects.pings(7).count { $0.claims.contains { $0.id == peer.id && $0.status == .suspect } }
         }
         let took = try #require(deadAt) - (try #require(suspectedAt))
-        #expect(took >= .milliseconds(3_380) && took <= .milliseconds(3_900), "\(took)")
+        #expect(took >= .milliseconds(3_380), "\(took)")
+        #expect(took <= .milliseconds(3_900), "\(took)")
         #expect(challenges == 12, "8 pushes and 4 more before the member is declared dead")
     }
 
@@ -139,10 +142,12 @@ import PeerCacheTestTraits
         let twice = try time(confirmedBy: [8, 9])
         let full = try time(confirmedBy: [8, 9, 10, 11])
         let repeated = try time(confirmedBy: [8, 8, 8])
-        #expect(full >= .milliseconds(3_380) && full <= .milliseconds(3_500), "\(full)")
+        #expect(full >= .milliseconds(3_380), "\(full)")
+        #expect(full <= .milliseconds(3_500), "\(full)")
         // The machine adds a confirmation of its own when its probe fails. The time with two accusers may therefore be as short as the time
         // with four.
-        #expect(twice >= full && twice < alone, "\(full) \(twice) \(alone)")
+        #expect(twice >= full, "\(full) \(twice) \(alone)")
+        #expect(twice < alone, "\(full) \(twice) \(alone)")
         #expect(repeated == alone, "repeated accusations by one peer are not confirmations")
     }
 
@@ -193,7 +198,8 @@ import PeerCacheTestTraits
             relayed += effects.relays.count
             failed += effects.traces.count { $0 == .probeFailed(peer.id) }
         }
-        #expect(failed > 0 && relayed >= failed, "\(relayed) of \(failed)")
+        #expect(failed > 0, "\(relayed) of \(failed)")
+        #expect(relayed >= failed, "\(relayed) of \(failed)")
     }
 
     /// If the relays do not even send nacks, the machine itself may be at fault. The machine then lengthens its probe period until a member

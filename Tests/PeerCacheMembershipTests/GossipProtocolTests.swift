@@ -173,7 +173,8 @@ import PeerCacheTestTraits
             toOne = messages.flatMap { other.handle(.message($0, from: GossipBench.id(5), on: second)) }
             toOther = answers.flatMap { one.handle(.message($0, from: GossipBench.id(7), on: first)) }
         }
-        #expect(rounds < 50 && one.machine.snapshot().digest == other.machine.snapshot().digest)
+        #expect(rounds < 50)
+        #expect(one.machine.snapshot().digest == other.machine.snapshot().digest)
         #expect(one.machine.snapshot().members == other.machine.snapshot().members)
     }
 
@@ -191,7 +192,9 @@ import PeerCacheTestTraits
         guard case .sync(let page)? = answer.last else {
             return #expect(Bool(false))
         }
-        #expect(page.count > 32 && page.count < 64 && page.map(\.record.id) == Array(ids[..<page.count]))
+        #expect(page.count > 32)
+        #expect(page.count < 64)
+        #expect(page.map(\.record.id) == Array(ids[..<page.count]))
     }
 
     // MARK: Own record
@@ -207,7 +210,8 @@ import PeerCacheTestTraits
         #expect(stopped.claims(7).contains { $0.id == GossipBench.id(5) && $0.status == .left })
         #expect(stopped.last == .close(connection, .leaving))
         #expect(bench.machine.nextDeadline == nil)
-        #expect(bench.handle(.tick).isEmpty && bench.handle(.command(.join)).isEmpty)
+        #expect(bench.handle(.tick).isEmpty)
+        #expect(bench.handle(.command(.join)).isEmpty)
         #expect(bench.handle(.connection(9, .established(peer))) == [.close(9, .leaving)])
     }
 
@@ -216,7 +220,8 @@ import PeerCacheTestTraits
         let connection = bench.accept(peer)
         _ = bench.advance(by: .milliseconds(20))
         let effects = bench.handle(.command(.update(metadata: [1], weight: 0)))
-        #expect(effects.claims(7).compactMap(\.record).contains(bench.machine.me) && bench.machine.me.incarnation == 2)
+        #expect(effects.claims(7).compactMap(\.record).contains(bench.machine.me))
+        #expect(bench.machine.me.incarnation == 2)
         #expect(bench.machine.snapshot().placed.map(\.id) == [peer.id], "a member with weight 0 gets no slots")
         #expect(bench.handle(.command(.update(metadata: nil, weight: 2_000))).traces == [.recordRefused(GossipBench.id(5), .weight)])
         var changed = GossipBench.record(7, incarnation: 2)
@@ -260,7 +265,8 @@ import PeerCacheTestTraits
         var claimant = GossipBench.record(8)
         claimant.address = peer.address
         let effects = bench.handle(.connection(GossipMachine.inbound(9), .established(claimant)))
-        #expect(effects.events == [.joined(claimant)] && effects.dialled.contains(peer.address))
+        #expect(effects.events == [.joined(claimant)])
+        #expect(effects.dialled.contains(peer.address))
         // The new member responds at the shared address, but the old member responds too, so both stay.
         let id = try #require(effects.dialIDs.first)
         let challenge = try #require(bench.handle(.connection(id, .established(claimant))).pings(7).first)
@@ -268,7 +274,8 @@ import PeerCacheTestTraits
         let answered = bench.handle(.message(ack, from: peer.id, on: old))
         #expect(answered.events == [.addressConflict(peer.id, claimant.id)])
         #expect(bench.advance(by: .milliseconds(500)).events.isEmpty)
-        #expect(bench.status(7) == .alive && bench.status(8) == .alive)
+        #expect(bench.status(7) == .alive)
+        #expect(bench.status(8) == .alive)
     }
 
     /// Two members can have the same address behind a proxy or in a shared network namespace. Neither may be declared dead, because a
@@ -296,7 +303,8 @@ import PeerCacheTestTraits
                 #expect(bench.handle(.connection(id, .established(other))).pings(7).allSatisfy { $0.claims.isEmpty })
             }
         }
-        #expect(bench.status(7) == .alive && bench.status(8) == .alive)
+        #expect(bench.status(7) == .alive)
+        #expect(bench.status(8) == .alive)
     }
 
     /// A new member appears at an old member's address. The old member is alive, but it answers its challenge too late and is declared
@@ -314,7 +322,8 @@ import PeerCacheTestTraits
         #expect(bench.advance(by: .milliseconds(401)).events == [.dead(peer.id, cause: .replaced)])
         let back = MemberUpdate(Member(GossipBench.record(7, incarnation: 2), status: .alive), withRecord: false)
         let events = bench.handle(.message(.updates(placement: 0, [back]), from: peer.id, on: old)).events
-        #expect(events.contains(.addressConflict(peer.id, other.id)) && bench.status(7) == .alive)
+        #expect(events.contains(.addressConflict(peer.id, other.id)))
+        #expect(bench.status(7) == .alive)
         #expect(connect(9).pings(7).isEmpty)
         #expect(bench.advance(by: .milliseconds(401)).events.isEmpty)
     }
@@ -395,7 +404,8 @@ import PeerCacheTestTraits
             dial = try #require(bench.nextDial())
         }
         let contact = bench.handle(.connection(dial.id, .established(peer)))
-        #expect(contact.claims(7).contains { $0.id == peer.id && $0.status == .dead } && bench.status(7) == .dead)
+        #expect(contact.claims(7).contains { $0.id == peer.id && $0.status == .dead })
+        #expect(bench.status(7) == .dead)
         let back = GossipBench.record(7, incarnation: 2)
         let update = MemberUpdate(Member(back, status: .alive), withRecord: false)
         #expect(bench.handle(.message(.updates(placement: 0, [update]), from: peer.id, on: dial.id)).events == [.returned(back)])
@@ -412,7 +422,8 @@ import PeerCacheTestTraits
         }
         let back = GossipBench.record(7, incarnation: 2)
         let effects = bench.handle(.connection(1 << 62, .established(back)))
-        #expect(effects.events == [.returned(back)] && sendsUpdate(effects))
+        #expect(effects.events == [.returned(back)])
+        #expect(sendsUpdate(effects))
         // The machine repeats the death report until the member confirms it by raising its incarnation again.
         _ = bench.handle(.connection(1 << 62, .resetByPeer))
         let again = try #require(bench.nextDial()).id

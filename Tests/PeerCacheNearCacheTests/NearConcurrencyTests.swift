@@ -72,7 +72,8 @@ import Testing
         }
         near.store.sweep(nowMilliseconds: 1000, entriesMax: 50)
         near.store.removeAll()
-        #expect(calls.value == inserted && near.store.usage.entries == 0)
+        #expect(calls.value == inserted)
+        #expect(near.store.usage.entries == 0)
     }
 
     /// This test is most useful under Thread Sanitizer, but its checks also apply without it.
@@ -116,9 +117,12 @@ import Testing
                 #expect(isValid)
             }
         }
-        #expect(store.usage.entries == count.value && count.value > 0)
+        #expect(store.usage.entries == count.value)
+        #expect(count.value > 0)
         store.removeAll()
-        #expect(store.usage.entries == 0 && store.usage.cost == 0 && count.value == 0)
+        #expect(store.usage.entries == 0)
+        #expect(store.usage.cost == 0)
+        #expect(count.value == 0)
     }
 
     /// Lock-free readers run while a writer replaces and removes entries and grows the table. Every hit must return a live object that
@@ -200,7 +204,8 @@ import Testing
         }
         key.withUnsafeBytes { hit($0) }  // Warm up the runtime's own caches, which allocate in debug builds.
         let counted = key.withUnsafeBytes { bytes in allocations { hit(bytes) } }
-        #expect(counted == 0 && found == 1001)
+        #expect(counted == 0)
+        #expect(found == 1001)
         // Check that the counter works, by repeating the lookup with a copy of the key.
         let copying = allocationsWhileCopying(key, hit)
         #expect(copying >= 1000)

@@ -17,11 +17,18 @@ import Testing
         for key in 0..<900 {
             near.insert("\(key)", key, expires: 10, deadline: 100 + UInt64(key))
         }
-        #expect(near.store.sweep(nowMilliseconds: 50, entriesMax: 1000) == 0 && near.get("7", now: 50) == nil)
-        #expect(!extend("7", now: 50, to: 50) && near.get("7", now: 50) == nil)
-        #expect(extend("7", now: 50, to: 60) && near.get("7", now: 59) == 7 && near.get("7", now: 60) == nil)
-        #expect(extend("7", now: 60, to: 1000) && near.get("7", now: 106) == 7 && near.get("7", now: 107) == nil)
-        #expect(!extend("7", now: 107, to: 1000) && near.store.sweep(nowMilliseconds: 107, entriesMax: 1000) == 8)
+        #expect(near.store.sweep(nowMilliseconds: 50, entriesMax: 1000) == 0)
+        #expect(near.get("7", now: 50) == nil)
+        #expect(!extend("7", now: 50, to: 50))
+        #expect(near.get("7", now: 50) == nil)
+        #expect(extend("7", now: 50, to: 60))
+        #expect(near.get("7", now: 59) == 7)
+        #expect(near.get("7", now: 60) == nil)
+        #expect(extend("7", now: 60, to: 1000))
+        #expect(near.get("7", now: 106) == 7)
+        #expect(near.get("7", now: 107) == nil)
+        #expect(!extend("7", now: 107, to: 1000))
+        #expect(near.store.sweep(nowMilliseconds: 107, entriesMax: 1000) == 8)
     }
 
     @Test func removeAllRejectsValuesThatWereRequestedEarlier() {
@@ -33,6 +40,7 @@ import Testing
     @Test func invalidatedEntryCannotBeExtended() {
         near.insert("stale", expires: 10, deadline: 100)
         near.store.markPossiblyStale(cache: near.cache)
-        #expect(!extend("stale", now: 20, to: 30) && !extend("missing", now: 20, to: 30))
+        #expect(!extend("stale", now: 20, to: 30))
+        #expect(!extend("missing", now: 20, to: 30))
     }
 }

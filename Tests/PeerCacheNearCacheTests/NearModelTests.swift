@@ -96,9 +96,13 @@ import PeerCacheTestTraits
                 break
             }
             let usage = near.store.usage
-            #expect(usage.entries <= entriesMax && usage.cost <= costMax && usage.entries == count.value, "seed \(seed) step \(step)")
+            #expect(usage.entries <= entriesMax, "seed \(seed) step \(step)")
+            #expect(usage.cost <= costMax, "seed \(seed) step \(step)")
+            #expect(usage.entries == count.value, "seed \(seed) step \(step)")
         }
         near.store.removeAll()
-        #expect(near.store.usage.entries == 0 && near.store.usage.cost == 0 && count.value == 0, "seed \(seed)")
+        #expect(near.store.usage.entries == 0, "seed \(seed)")
+        #expect(near.store.usage.cost == 0, "seed \(seed)")
+        #expect(count.value == 0, "seed \(seed)")
     }
 }

@@ -8,10 +8,13 @@ import PeerCacheTestTraits
     @Test func entryIsFoundUntilItExpires() {
         let near = NearFixture()
         #expect(near.insert("k", 5, stamp: 3, expires: 100) == .stored)
-        #expect(near.get("k", now: 99) == 5 && near.get("k", now: 100) == nil && near.get("other") == nil)
+        #expect(near.get("k", now: 99) == 5)
+        #expect(near.get("k", now: 100) == nil)
+        #expect(near.get("other") == nil)
         #expect(near.insert("late", expires: 7, now: 7) == .notStored)
         let usage = near.store.usage
-        #expect(usage.entries == 1 && usage.cost == 10 + 1 + NearStore.overheadBytes)
+        #expect(usage.entries == 1)
+        #expect(usage.cost == 10 + 1 + NearStore.overheadBytes)
     }
 
     @Test func equalKeysInDifferentCachesAreSeparateEntries() {
@@ -31,10 +34,15 @@ import PeerCacheTestTraits
         let key = String(repeating: "x", count: length)
         let other = length == 0 ? "y" : String(repeating: "x", count: length - 1) + "y"
         let hash = NearFixture.hash(key)  // Both keys use this hash, so that only their bytes differ.
-        #expect(near.insert(key, 1, hash: hash) == .stored && near.get(other, hash: hash) == nil)
+        #expect(near.insert(key, 1, hash: hash) == .stored)
+        #expect(near.get(other, hash: hash) == nil)
         #expect(near.insert(other, 2, hash: hash) == .stored)
-        #expect(near.get(key, hash: hash) == 1 && near.get(other, hash: hash) == 2 && near.get(key + "z", hash: hash) == nil)
-        #expect(near.invalidate(key, upTo: 9, hash: hash) && near.get(key, hash: hash) == nil && near.get(other, hash: hash) == 2)
+        #expect(near.get(key, hash: hash) == 1)
+        #expect(near.get(other, hash: hash) == 2)
+        #expect(near.get(key + "z", hash: hash) == nil)
+        #expect(near.invalidate(key, upTo: 9, hash: hash))
+        #expect(near.get(key, hash: hash) == nil)
+        #expect(near.get(other, hash: hash) == 2)
     }
 
     /// A record packs an inline key into several words. A lookup must compare every byte in all of these words.
@@ -44,7 +52,8 @@ import PeerCacheTestTraits
             let bytes = (0..<length).map { UInt8(97 + $0) }
             let key = String(decoding: bytes, as: UTF8.self)
             let hash = NearFixture.hash(key)
-            #expect(near.insert(key, 1, hash: hash) == .stored && near.get(key, hash: hash) == 1)
+            #expect(near.insert(key, 1, hash: hash) == .stored)
+            #expect(near.get(key, hash: hash) == 1)
             for position in 0..<length {
                 var other = bytes
                 other[position] = 33
@@ -60,18 +69,25 @@ import PeerCacheTestTraits
         let near = NearFixture(entries: 10, cost: 8000)
         near.insert("k", 1, stamp: 1)
         #expect(near.insert("k", 2, stamp: 2, bytes: 1000) == .notStored)  // The value exceeds an eighth of the cost limit.
-        #expect(near.get("k") == nil && near.store.usage.entries == 0 && near.store.usage.cost == 0)
+        #expect(near.get("k") == nil)
+        #expect(near.store.usage.entries == 0)
+        #expect(near.store.usage.cost == 0)
         #expect(near.insert(String(repeating: "x", count: 65_536)) == .notStored)
-        #expect(near.insert("k", bytes: .max) == .notStored && near.insert("k", bytes: .min) == .stored)
-        #expect(NearFixture(entries: 0).insert("k") == .notStored && NearFixture(cost: -5).insert("k") == .notStored)
+        #expect(near.insert("k", bytes: .max) == .notStored)
+        #expect(near.insert("k", bytes: .min) == .stored)
+        #expect(NearFixture(entries: 0).insert("k") == .notStored)
+        #expect(NearFixture(cost: -5).insert("k") == .notStored)
     }
 
     @Test func olderStampIsSupersededAndEqualStampRenewsExpiry() {
         let near = NearFixture()
         near.insert("k", 1, stamp: 5, expires: 10)
-        #expect(near.insert("k", 2, stamp: 4) == .superseded && near.get("k") == 1)
-        #expect(near.insert("k", 3, stamp: 5, expires: 20) == .stored && near.get("k", now: 15) == 3)
-        #expect(near.insert("k", 4, stamp: 6) == .stored && near.get("k", now: 15) == 4)
+        #expect(near.insert("k", 2, stamp: 4) == .superseded)
+        #expect(near.get("k") == 1)
+        #expect(near.insert("k", 3, stamp: 5, expires: 20) == .stored)
+        #expect(near.get("k", now: 15) == 3)
+        #expect(near.insert("k", 4, stamp: 6) == .stored)
+        #expect(near.get("k", now: 15) == 4)
         #expect(near.store.usage.entries == 1)
     }
 
@@ -79,21 +95,30 @@ import PeerCacheTestTraits
     @Test func invalidatedValueCannotBeInsertedAgain() {
         let near = NearFixture()
         near.insert("k", 1, stamp: 5)
-        #expect(near.invalidate("k", upTo: 8) && near.get("k") == nil)
-        #expect(near.insert("k", 1, stamp: 5) == .superseded && near.get("k") == nil)
-        #expect(near.insert("k", 2, stamp: 8) == .stored && near.get("k") == 2)  // This is the write that caused the invalidation.
-        #expect(!near.invalidate("k", upTo: 8) && near.get("k") == 2)
-        #expect(!near.invalidate("k", upTo: 3) && near.insert("k", 1, stamp: 7) == .superseded)
-        #expect(!near.invalidate("never held", upTo: 9) && near.insert("never held", stamp: 8) == .superseded)
+        #expect(near.invalidate("k", upTo: 8))
+        #expect(near.get("k") == nil)
+        #expect(near.insert("k", 1, stamp: 5) == .superseded)
+        #expect(near.get("k") == nil)
+        #expect(near.insert("k", 2, stamp: 8) == .stored)
+        #expect(near.get("k") == 2)  // This is the write that caused the invalidation.
+        #expect(!near.invalidate("k", upTo: 8))
+        #expect(near.get("k") == 2)
+        #expect(!near.invalidate("k", upTo: 3))
+        #expect(near.insert("k", 1, stamp: 7) == .superseded)
+        #expect(!near.invalidate("never held", upTo: 9))
+        #expect(near.insert("never held", stamp: 8) == .superseded)
     }
 
     @Test func evictionAndRemoveAllDoNotRaiseWatermarks() {
         let near = NearFixture(entries: 1)
         near.insert("a", 1, stamp: 5)
         near.insert("b", 2, stamp: 9)
-        #expect(near.get("a") == nil && near.insert("a", 1, stamp: 5) == .stored && near.get("b") == nil)
+        #expect(near.get("a") == nil)
+        #expect(near.insert("a", 1, stamp: 5) == .stored)
+        #expect(near.get("b") == nil)
         near.store.removeAll()
-        #expect(near.get("a") == nil && near.insert("a", 1, stamp: 5) == .stored)
+        #expect(near.get("a") == nil)
+        #expect(near.insert("a", 1, stamp: 5) == .stored)
     }
 
     @Test func clearingCacheTurnsOlderEntriesIntoMissesImmediately() {
@@ -109,14 +134,17 @@ import PeerCacheTestTraits
         for key in 1...100 {
             #expect(near.get("\(key)") == (key > 50 ? key : nil))
         }
-        #expect(near.insert("new", stamp: 50) == .superseded && near.insert("new", stamp: 51) == .stored)
+        #expect(near.insert("new", stamp: 50) == .superseded)
+        #expect(near.insert("new", stamp: 51) == .stored)
         near.store.raiseClearWatermark(1, to: Stamp(clock: 10, origin: 1))
         #expect(near.insert("newer", stamp: 50) == .superseded)
         near.store.raiseClearWatermark(.max, to: Stamp(clock: 10, origin: 1))
         near.cache = .max
-        #expect(near.insert("of a cache that cannot be") == .superseded && near.get("of a cache that cannot be") == nil)
+        #expect(near.insert("of a cache that cannot be") == .superseded)
+        #expect(near.get("of a cache that cannot be") == nil)
         let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
-        #expect(dropped == 50 && near.store.usage.entries == 52)
+        #expect(dropped == 50)
+        #expect(near.store.usage.entries == 52)
     }
 
     @Test func entriesOfPossiblyStaleSlotMissImmediatelyAndAreSweptLater() {
@@ -137,10 +165,8 @@ import PeerCacheTestTraits
         // A response is rejected if its request was sent before the slot was marked as possibly stale. Responses to later requests are
         // stored.
         #expect(near.insert("in flight", token: inFlight) == .superseded)
-        #expect(
-            near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored
-                && near.get("in flight") == 5
-        )
+        #expect(near.insert("in flight", 5, token: near.store.token(hash: NearFixture.hash("in flight"), cache: near.cache)) == .stored)
+        #expect(near.get("in flight") == 5)
         let dropped = near.store.sweep(nowMilliseconds: 0, entriesMax: 1000)
         #expect(dropped == (0..<400).count(where: isSuspect))
         for key in 0..<400 {
@@ -159,8 +185,10 @@ import PeerCacheTestTraits
         }
         let inFlight = near.store.token(hash: NearFixture.hash("in flight"), cache: 2)
         near.store.markPossiblyStale(cache: 2)
-        #expect(near.get("k") == nil && near.insert("in flight", token: inFlight) == .superseded)
-        #expect(near.insert("k", 3) == .stored && near.get("k") == 3)
+        #expect(near.get("k") == nil)
+        #expect(near.insert("in flight", token: inFlight) == .superseded)
+        #expect(near.insert("k", 3) == .stored)
+        #expect(near.get("k") == 3)
         near.cache = 1
         #expect(near.get("k") == 1)
         near.store.markPossiblyStale(cache: .max)
@@ -174,7 +202,9 @@ import PeerCacheTestTraits
             near.insert(key, stamp: stamp, hash: hash)
         }
         #expect(near.store.invalidate(hash: hash, upTo: Stamp(clock: 3, origin: 1)) == 3)
-        #expect(near.get("c", hash: hash) != nil && near.get("a", hash: hash) == nil && near.get("b", hash: hash) == nil)
+        #expect(near.get("c", hash: hash) != nil)
+        #expect(near.get("a", hash: hash) == nil)
+        #expect(near.get("b", hash: hash) == nil)
         #expect(near.insert("a", stamp: 2, hash: hash) == .superseded)
     }
 
@@ -187,12 +217,14 @@ import PeerCacheTestTraits
         for _ in 0..<100 {
             dropped += near.store.sweep(nowMilliseconds: 60, entriesMax: 100)
         }
-        #expect(dropped == 2000 && near.store.usage.entries == 2000)
+        #expect(dropped == 2000)
+        #expect(near.store.usage.entries == 2000)
         for key in 0..<4000 {
             #expect((near.get("\(key)", now: 60) != nil) == (key % 2 == 1))
         }
         let none = near.store.sweep(nowMilliseconds: 60, entriesMax: 0)
-        #expect(none == 0 && near.store.sweep(nowMilliseconds: 100, entriesMax: .max) == 2000)
+        #expect(none == 0)
+        #expect(near.store.sweep(nowMilliseconds: 100, entriesMax: .max) == 2000)
     }
 
     @Test(arguments: [1, 2, 16, 17])
@@ -205,7 +237,8 @@ import PeerCacheTestTraits
             }
         }
         let retained = (0..<20).filter { (key: Int) in near.get("\(key)") != nil }.count
-        #expect(retained == 20 && near.store.usage.entries == 400)
+        #expect(retained == 20)
+        #expect(near.store.usage.entries == 400)
     }
 
     /// Frequently used keys must stay cached during a scan of cold keys, even if they are not read until the scan ends. Plain CLOCK or LRU
@@ -260,13 +293,16 @@ import PeerCacheTestTraits
             #expect(near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key)
         }
         let retained = (0..<500).filter { (key: Int) in near.get("ordinary \(key)") == key }.count
-        #expect(retained >= 500 - 64 && count.value <= 64 && near.store.usage.entries == retained + count.value)
+        #expect(retained >= 500 - 64)
+        #expect(count.value <= 64)
+        #expect(near.store.usage.entries == retained + count.value)
         // The colliding keys form a long probe sequence. Add more entries, so that the index has to grow while it contains that sequence.
         for key in 500..<3000 {
             near.insert("ordinary \(key)", key)
         }
         let cached = (0..<10_000).filter { (key: Int) in near.get("hostile \(key)", hash: 0x5555_5555_0000_0003) == key }.count
-        #expect(cached == count.value && cached > 0)
+        #expect(cached == count.value)
+        #expect(cached > 0)
         for key in 0..<10_000 {
             near.invalidate("hostile \(key)", upTo: 2, hash: 0x5555_5555_0000_0003)
         }

@@ -48,7 +48,9 @@ import PeerCacheTestTraits
         let found = try configuration(["bind": "[::1]:2"], environment)
         #expect(found.bind == .init(host: "::1", port: 2))
         #expect(found.memory == .gigabytes(1))
-        #expect(found.identity.zone == "" && found.minimumPeers == 2 && found.role == .peer)
+        #expect(found.identity.zone == "")
+        #expect(found.minimumPeers == 2)
+        #expect(found.role == .peer)
         #expect(try configuration([:]).memory == CachePeerConfiguration(cluster: "peercache").memory)
     }
 
@@ -81,7 +83,8 @@ import PeerCacheTestTraits
         #expect(try configuration(all).hashKey == nil)
         try withFile("0123456789abcdef\n") { path in
             let found = try configuration(all.merging(["secretFile": path]) { $1 })
-            #expect("\(found.security as Any)".contains("mutualTLS") && found.hashKey == Array("0123456789abcdef".utf8))
+            #expect("\(found.security as Any)".contains("mutualTLS"))
+            #expect(found.hashKey == Array("0123456789abcdef".utf8))
         }
         for (name, option) in [
             ("tlsCertificate", "--tls-certificate (PEERCACHE_TLS_CERTIFICATE)"), ("tlsKey", "--tls-key (PEERCACHE_TLS_KEY)"),
@@ -110,12 +113,19 @@ import PeerCacheTestTraits
                 "0.0.0.0:7", "--admin-token-file", file, "--minimum-peers", "8",
             ]
             let found = try NodeCommand.parse(arguments).settings(environment: [:], logger: Logger(label: "node")).peerConfiguration
-            #expect(found.bind == .init(host: "0.0.0.0", port: 1) && found.advertise == .init(host: "a", port: 2) && found.cluster == "c")
-            #expect("\(found.discovery)".contains("p:3") && "\(found.security as Any)".contains("mutualTLS") && found.hashKey?.count == 16)
-            #expect(
-                found.memory == .megabytes(100) && found.limits.valueBytesMax == 2 << 20 && found.minimumPeers == 8 && found.tier != nil
-            )
-            #expect(found.identity.zone == "z" && found.identity.region == "eu" && found.identity.name == "me")
+            #expect(found.bind == .init(host: "0.0.0.0", port: 1))
+            #expect(found.advertise == .init(host: "a", port: 2))
+            #expect(found.cluster == "c")
+            #expect("\(found.discovery)".contains("p:3"))
+            #expect("\(found.security as Any)".contains("mutualTLS"))
+            #expect(found.hashKey?.count == 16)
+            #expect(found.memory == .megabytes(100))
+            #expect(found.limits.valueBytesMax == 2 << 20)
+            #expect(found.minimumPeers == 8)
+            #expect(found.tier != nil)
+            #expect(found.identity.zone == "z")
+            #expect(found.identity.region == "eu")
+            #expect(found.identity.name == "me")
             #expect(Set(found.otherRegions.keys) == ["us", "ap"])
             #expect(found.admin == .init(port: 7, host: "0.0.0.0", token: "0123456789abcdef"))
             #expect(
@@ -125,8 +135,11 @@ import PeerCacheTestTraits
         }
         let arguments = ["--redis", "127.0.0.1:0", "--databases", "a", "--copies", "3", "--ttl", "1h", "--log-level", "debug"]
         let settings = try NodeCommand.parse(arguments).settings(environment: [:], logger: Logger(label: "node"))
-        #expect(settings.text("redis") == "127.0.0.1:0" && settings.list("databases") == ["a"] && settings.text("copies") == "3")
-        #expect(try settings.text("ttl") == "1h" && settings.logLevel == .debug)
+        #expect(settings.text("redis") == "127.0.0.1:0")
+        #expect(settings.list("databases") == ["a"])
+        #expect(settings.text("copies") == "3")
+        #expect(settings.text("ttl") == "1h")
+        #expect(try settings.logLevel == .debug)
     }
 
     @Test func invalidSettingsThrowErrorsWithARemedy() throws {

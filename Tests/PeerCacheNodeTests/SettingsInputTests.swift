@@ -76,7 +76,8 @@ import PeerCacheTestTraits
     func unknownVariableIsLoggedWithoutItsValue(variable: String, suggestion: String?) throws {
         _ = try settings([variable: "hunter2"]).peerConfiguration
         let warning = try #require(warnings.first)
-        #expect(warning.contains(variable.replacing("\u{FEFF}", with: "")) && !warning.contains("hunter2"), "\(warning)")
+        #expect(warning.contains(variable.replacing("\u{FEFF}", with: "")), "\(warning)")
+        #expect(!warning.contains("hunter2"), "\(warning)")
         #expect(warning.split(separator: "did you mean ").dropFirst().first.map(String.init) == suggestion.map { $0 + "?" })
     }
 
@@ -94,25 +95,29 @@ import PeerCacheTestTraits
 
     @Test func everyOptionIsAKnownSetting() throws {
         let options = try NodeCommand.parse([]).optionValues.map(\.name)
-        #expect(options.contains("bind") && Set(options).isSubset(of: Settings.names))
+        #expect(options.contains("bind"))
+        #expect(Set(options).isSubset(of: Settings.names))
     }
 
     @Test func repeatedPeersAccumulateAndOtherRepeatsAreLogged() throws {
         let found = try settings([:], ["--peers", "a:1", "--peers", "b:2", "--memory", "8MB", "--memory", "9MB"]).peerConfiguration
-        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.memory == .megabytes(9))
+        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#))
+        #expect(found.memory == .megabytes(9))
         #expect(warnings == ["--memory was given 2 times; only the last value is used"])
     }
 
     @Test func misspeltOptionIsNamedWithoutItsValue() throws {
         let error = try #require(throws: (any Error).self) { try NodeCommand.parse(["--memroy", "hunter2"]) }
         let message = NodeCommand.message(for: error)
-        #expect(message.contains("--memroy") && !message.contains("hunter2"), "\(message)")
+        #expect(message.contains("--memroy"), "\(message)")
+        #expect(!message.contains("hunter2"), "\(message)")
     }
 
     @Test func strayArgumentIsNotPrinted() async throws {
         let error = try await #require(throws: (any Error).self) { try await NodeCommand.parse(["--peers", "a:1", "hunter2"]).run() }
         let message = NodeCommand.message(for: error)
-        #expect(message.contains("commas") && !message.contains("hunter2"), "\(message)")
+        #expect(message.contains("commas"), "\(message)")
+        #expect(!message.contains("hunter2"), "\(message)")
     }
 
     @Test func versionNamesTheProgram() throws {
@@ -136,8 +141,12 @@ import PeerCacheTestTraits
             "PEERCACHE_BIND": "'127.0.0.1:7700'\r", "PEERCACHE_PEERS": "\"a:1\", \"b:2\",\n", "PEERCACHE_ZONE": "“eu-1”",
             "PEERCACHE_ROLE": "Peer ", "PEERCACHE_ADMIN": "\"\"", "PEERCACHE_SECRET_FILE": "\"\(try file(Self.secret.utf8))\"",
         ]).peerConfiguration
-        #expect(found.bind.port == 7700 && "\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.identity.zone == "eu-1")
-        #expect(found.admin == nil && found.security != nil && warnings == [])
+        #expect(found.bind.port == 7700)
+        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#))
+        #expect(found.identity.zone == "eu-1")
+        #expect(found.admin == nil)
+        #expect(found.security != nil)
+        #expect(warnings == [])
     }
 
     /// Stray characters must stay in the cluster name, because the running peers may already use the name with those characters. Removing
@@ -145,7 +154,8 @@ import PeerCacheTestTraits
     @Test(arguments: [("\"shop\"", "quotation marks"), ("\u{FEFF}shop", "byte-order mark"), ("shop\r", "CR"), ("shop ", "white space")])
     func clusterNameIsKeptWithAWarning(name: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_CLUSTER": name]).peerConfiguration.cluster == name)
-        #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
+        #expect(warnings.count == 1, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains("PEERCACHE_CLUSTER") && $0.contains(cause) }, "\(warnings)")
     }
 
     @Test func numericDatabasesValueIsACount() throws {
@@ -164,14 +174,16 @@ import PeerCacheTestTraits
             #expect(try settings(["PEERCACHE_SECRET_FILE": file(bytes)]).secret("secret") == Self.secret)
         }
         let found = try settings(["PEERCACHE_ADMIN": "127.0.0.1:0", "PEERCACHE_ADMIN_TOKEN_FILE": file(text.utf8)]).peerConfiguration
-        #expect(found.admin?.token == Self.secret && warnings == [])
+        #expect(found.admin?.token == Self.secret)
+        #expect(warnings == [])
         #expect(try refusal(["PEERCACHE_SECRET_FILE": file(littleEndian.dropFirst(2))]).contains("UTF-16"))
     }
 
     @Test(arguments: [("\u{FEFF}\(secret)", "byte-order mark"), ("\"\(secret)\"", "quotation marks"), ("\(secret)\u{200B}", "invisible")])
     func sharedSecretIsKeptWithAWarning(text: String, cause: String) throws {
         #expect(try settings(["PEERCACHE_SECRET_FILE": file("\(text)\r\n".utf8)]).secret("secret") == text)
-        #expect(warnings.count == 1 && warnings.allSatisfy { $0.contains(cause) && !$0.contains(Self.secret) }, "\(warnings)")
+        #expect(warnings.count == 1, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains(cause) && !$0.contains(Self.secret) }, "\(warnings)")
     }
 
     @Test(arguments: [
@@ -182,7 +194,8 @@ import PeerCacheTestTraits
     ])
     func errorsDoNotContainPasswords(name: String, value: String) throws {
         let message = try refusal(["PEERCACHE_\(name)": value])
-        #expect(message.contains("PEERCACHE_\(name)") && !"\(message) \(warnings)".contains("hunter2"), "\(message)")
+        #expect(message.contains("PEERCACHE_\(name)"), "\(message)")
+        #expect(!"\(message) \(warnings)".contains("hunter2"), "\(message)")
     }
 
     // MARK: Errors
@@ -198,8 +211,10 @@ import PeerCacheTestTraits
     ])
     func errorsNameTheOptionAndTheCause(option: String, value: String, cause: String) throws {
         let message = try refusal([:], [option, value])
-        #expect(message.hasPrefix("\(option) (PEERCACHE_") && message.contains(cause), "\(message)")
-        #expect(!message.contains("`") && !message.contains(".megabytes"), "\(message)")
+        #expect(message.hasPrefix("\(option) (PEERCACHE_"), "\(message)")
+        #expect(message.contains(cause), "\(message)")
+        #expect(!message.contains("`"), "\(message)")
+        #expect(!message.contains(".megabytes"), "\(message)")
     }
 
     @Test func errorsAboutFilesNameTheirOption() throws {
@@ -211,7 +226,8 @@ import PeerCacheTestTraits
         #expect(try refusal([:], tls + ["--tls-key", "/no/such/key"]).hasPrefix("--tls-key (PEERCACHE_TLS_KEY): "))
         #endif
         let inline = try refusal(["PEERCACHE_TLS_KEY": "-----BEGIN PRIVATE KEY-----\nhunter2"], tls)
-        #expect(inline.contains("--tls-key") && !inline.contains("hunter2"), "\(inline)")
+        #expect(inline.contains("--tls-key"), "\(inline)")
+        #expect(!inline.contains("hunter2"), "\(inline)")
         #expect(try refusal(["PEERCACHE_SECRET": Self.secret, "PEERCACHE_ACCEPTED_SECRET": Self.secret]).contains("needs --hash-key-file"))
     }
 
@@ -220,7 +236,8 @@ import PeerCacheTestTraits
         for reason in [ForeignReason.cluster, .secret, .encryption, .http, .region, .settings] {
             logger.warning("\(reason.advice)")
         }
-        #expect(warnings.count == 6 && warnings.allSatisfy { $0.contains("--") && !$0.contains("`") }, "\(warnings)")
+        #expect(warnings.count == 6, "\(warnings)")
+        #expect(warnings.allSatisfy { $0.contains("--") && !$0.contains("`") }, "\(warnings)")
     }
 }
 #endif

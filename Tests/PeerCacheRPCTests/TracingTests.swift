@@ -45,7 +45,9 @@ import PeerCacheTestTraits
             let call = try child(request, "get traced")
             let load = try child(call, "load traced")
             _ = try child(load, "query")
-            #expect(call.kind == .client && load.kind == .internal && trace.count == 4)
+            #expect(call.kind == .client)
+            #expect(load.kind == .internal)
+            #expect(trace.count == 4)
             #expect(!trace.contains { "\($0.attributes)".contains("row \(id)") })
         }
     }
@@ -59,7 +61,8 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("failing", key: Int.self, value: String.self) { _ in throw Failure() }
             await withSpan("request") { _ in _ = try? await cache.get(1) }
             let span = try #require(spans(of: "failing").first)
-            #expect(span.status?.code == .error && span.errors.isEmpty)
+            #expect(span.status?.code == .error)
+            #expect(span.errors.isEmpty)
             #expect(!"\(span.attributes)".contains("customer"))
         }
     }

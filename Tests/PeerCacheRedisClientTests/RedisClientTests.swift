@@ -10,9 +10,17 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct RedisClientTests {
     @Test func urlsAreParsed() throws {
         let plain = try RedisAddress("redis://cache.local")
-        #expect(plain.host == "cache.local" && plain.port == 6379 && plain.user == nil && plain.password == nil && plain.database == 0)
+        #expect(plain.host == "cache.local")
+        #expect(plain.port == 6379)
+        #expect(plain.user == nil)
+        #expect(plain.password == nil)
+        #expect(plain.database == 0)
         let full = try RedisAddress("redis://user:p%40ss%3A%25:word@[::1]:6380/3")
-        #expect(full.host == "::1" && full.port == 6380 && full.user == "user" && full.password == "p@ss:%:word" && full.database == 3)
+        #expect(full.host == "::1")
+        #expect(full.port == 6380)
+        #expect(full.user == "user")
+        #expect(full.password == "p@ss:%:word")
+        #expect(full.database == 3)
         #expect(try RedisAddress("VALKEY://:secret@10.0.0.1/").password == "secret")
         #expect(try RedisAddress("redis://secret@h").password == "secret")
     }
@@ -22,7 +30,8 @@ import PeerCacheTestTraits
             #expect(try RedisAddress(url) == RedisAddress("redis://h"))
         }
         let named = try RedisAddress("redis://user:@h")
-        #expect(named.user == "user" && named.password == "")
+        #expect(named.user == "user")
+        #expect(named.password == "")
     }
 
     @Test(arguments: [
@@ -36,7 +45,9 @@ import PeerCacheTestTraits
         configuration.tier = .redis(url)
         let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
         let text = try #require(error).description
-        #expect(text.contains("tier: the URL") && text.contains(reason) && !text.contains("hunter2"), "\(text)")
+        #expect(text.contains("tier: the URL"), "\(text)")
+        #expect(text.contains(reason), "\(text)")
+        #expect(!text.contains("hunter2"), "\(text)")
     }
 
     @Test func repliesAreParsedAtAnyChunkSize() throws {
@@ -54,7 +65,8 @@ import PeerCacheTestTraits
                     replies.append(reply)
                 }
             }
-            #expect(replies == expected && input.readableBytes == 0, "chunk size \(size)")
+            #expect(replies == expected, "chunk size \(size)")
+            #expect(input.readableBytes == 0, "chunk size \(size)")
         }
     }
 

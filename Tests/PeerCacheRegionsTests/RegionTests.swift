@@ -324,7 +324,8 @@ import PeerCacheTestTraits
                 }
                 try await ClusterClock.sleep(for: .milliseconds(100))
             }
-            #expect(cache.nearValue(5) == "old" && (0..<5).allSatisfy { cache.nearValue($0) == nil })
+            #expect(cache.nearValue(5) == "old")
+            #expect((0..<5).allSatisfy { cache.nearValue($0) == nil })
         }
     }
 
@@ -407,7 +408,8 @@ import PeerCacheTestTraits
             )
             try await withGracefulShutdown(us) {
                 try await eventually("readiness reports the reason") { us.readiness.reasons.contains { $0.contains("otherRegions") } }
-                #expect(us.snapshot().memberCount == 1 && eu.snapshot().memberCount == 1)
+                #expect(us.snapshot().memberCount == 1)
+                #expect(eu.snapshot().memberCount == 1)
             }
         }
     }

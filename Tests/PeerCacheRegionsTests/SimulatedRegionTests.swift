@@ -25,7 +25,8 @@ import Testing
             followed += regions.replicatedCount
             conflicts += regions.conflicts
         }
-        #expect(followed > 0 && conflicts > 0)
+        #expect(followed > 0)
+        #expect(conflicts > 0)
     }
 
     @Test func noValueStaysStale() {
@@ -40,6 +41,7 @@ import Testing
             outdated += region.staleReads
         }
         // Guard against a vacuous pass in which no invalidation was ever needed.
-        #expect(writes > 0 && outdated > 0)
+        #expect(writes > 0)
+        #expect(outdated > 0)
     }
 }

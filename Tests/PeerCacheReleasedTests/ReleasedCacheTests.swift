@@ -120,7 +120,9 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
                 return numbers
             }
             try await check(1, [3, 4]) { $0.cache("pairs", key: Int.self, value: [Int32].self, codec: pairs) }
-            #expect(pairs.name == "pairs of numbers" && ValueCodec<[UInt8]>.bytes.name == "bytes" && ValueCodec.buffer.name == "bytes")
+            #expect(pairs.name == "pairs of numbers")
+            #expect(ValueCodec<[UInt8]>.bytes.name == "bytes")
+            #expect(ValueCodec.buffer.name == "bytes")
             #expect(try pairs.decode(pairs.encode([5])) == [5])
         }
     }
@@ -178,11 +180,15 @@ private func readOrNil<Key: CacheKey, Value: Sendable>(_ key: Key, of cache: Cac
         func bytes(_ key: some CacheKey) -> [UInt8] {
             key.withKeyBytes { Array($0) }
         }
-        #expect(bytes("é") == [0xC3, 0xA9] && bytes([UInt8]([9, 0])) == [9, 0])
-        #expect(bytes(258) == [0, 0, 0, 0, 0, 0, 1, 2] && bytes(-1) == bytes(UInt64.max))
+        #expect(bytes("é") == [0xC3, 0xA9])
+        #expect(bytes([UInt8]([9, 0])) == [9, 0])
+        #expect(bytes(258) == [0, 0, 0, 0, 0, 0, 1, 2])
+        #expect(bytes(-1) == bytes(UInt64.max))
         #expect(bytes(try #require(UUID(uuidString: "00010203-0405-0607-0809-0A0B0C0D0E0F"))) == Array(0...15))
-        #expect(bytes(ArticleID(rawValue: 258)) == bytes(258) && bytes(Language.french) == Array("french".utf8))
+        #expect(bytes(ArticleID(rawValue: 258)) == bytes(258))
+        #expect(bytes(Language.french) == Array("french".utf8))
         let decoded = bytes(Language.french).withUnsafeBytes { Language(keyBytes: $0) }
-        #expect(decoded == .french && [UInt8(1)].withUnsafeBytes { Int(keyBytes: $0) } == nil)
+        #expect(decoded == .french)
+        #expect([UInt8(1)].withUnsafeBytes { Int(keyBytes: $0) } == nil)
     }
 }

@@ -36,17 +36,34 @@ extension CachePeerConfiguration {
 @Suite(.parallel) struct ReleasedConfigurationTests {
     @Test func defaultsAreUnchanged() {
         let peer = CachePeerConfiguration(cluster: "shop")
-        #expect(peer.cluster == "shop" && peer.role == .peer && peer.advertise == nil && peer.hashKey == nil)
+        #expect(peer.cluster == "shop")
+        #expect(peer.role == .peer)
+        #expect(peer.advertise == nil)
+        #expect(peer.hashKey == nil)
         #expect(peer.bind == CachePeerConfiguration.Endpoint(host: "127.0.0.1", port: 7600))
-        #expect(peer.security == nil && peer.metricsFactory == nil && peer.minimumPeers == nil && peer.strictResetAfter == nil)
-        #expect(peer.memory == .megabytes(64) && peer.transferRate.bytes == 32 << 20)
-        #expect(peer.eviction == .tinyLFU && peer.failureDetection == .standard)
-        #expect(peer.requestTimeout == .seconds(2) && peer.leaveGrace == .milliseconds(500) && peer.handOverTimeout == .seconds(20))
-        #expect(peer.limits.valueBytesMax == 8 << 20 && peer.limits.requestsPerPeerMax == 8192)
-        #expect(peer.limits.loadsMax == 8192 && peer.limits.observersMax == 256)
-        #expect(peer.tier == nil && peer.otherRegions.isEmpty && peer.admin == nil)
+        #expect(peer.security == nil)
+        #expect(peer.metricsFactory == nil)
+        #expect(peer.minimumPeers == nil)
+        #expect(peer.strictResetAfter == nil)
+        #expect(peer.memory == .megabytes(64))
+        #expect(peer.transferRate.bytes == 32 << 20)
+        #expect(peer.eviction == .tinyLFU)
+        #expect(peer.failureDetection == .standard)
+        #expect(peer.requestTimeout == .seconds(2))
+        #expect(peer.leaveGrace == .milliseconds(500))
+        #expect(peer.handOverTimeout == .seconds(20))
+        #expect(peer.limits.valueBytesMax == 8 << 20)
+        #expect(peer.limits.requestsPerPeerMax == 8192)
+        #expect(peer.limits.loadsMax == 8192)
+        #expect(peer.limits.observersMax == 256)
+        #expect(peer.tier == nil)
+        #expect(peer.otherRegions.isEmpty)
+        #expect(peer.admin == nil)
         #expect(CachePeerConfiguration.Admin() == .init(port: 7601, host: "127.0.0.1", token: nil))
-        #expect(peer.identity.name.isEmpty && peer.identity.zone.isEmpty && peer.identity.region.isEmpty && peer.identity.weight == 1)
+        #expect(peer.identity.name.isEmpty)
+        #expect(peer.identity.zone.isEmpty)
+        #expect(peer.identity.region.isEmpty)
+        #expect(peer.identity.weight == 1)
 
         let cache = CacheOptions()
         #expect(cache == CacheOptions(ttl: nil, copies: 2, readFrom: 1, ackedBy: 1, nearFor: nil))
@@ -54,7 +71,9 @@ extension CachePeerConfiguration {
         #expect(cache == CacheOptions(refreshAt: nil, staleFor: .zero, softTimeout: nil, absentFor: .zero))
         #expect(cache == CacheOptions(tier: nil, acrossRegions: .removals, sourceLag: .seconds(5)))
         let development = CachePeerConfiguration.development(cluster: "shop")
-        #expect(development.cluster == "shop" && development.bind.host == "127.0.0.1" && development.security == nil)
+        #expect(development.cluster == "shop")
+        #expect(development.bind.host == "127.0.0.1")
+        #expect(development.security == nil)
     }
 
     @Test func everySettingCanBeSet() throws {
@@ -93,7 +112,8 @@ extension CachePeerConfiguration {
             $0.otherRegions = ["south": .dns("shop-cache.south", port: 7600)]
         }
         let peer = try CachePeer(configuration: configuration)
-        #expect(peer.id.count == 32 && peer.address == nil)
+        #expect(peer.id.count == 32)
+        #expect(peer.address == nil)
     }
 
     @Test func everyReleasedChoiceIsAvailable() throws {
@@ -140,7 +160,9 @@ extension CachePeerConfiguration {
             )
         }
         let small = CachePeerConfiguration.ByteCount.megabytes(1)
-        #expect(small == .bytes(1 << 20) && small.bytes == 1 << 20 && small != .gigabytes(1))
+        #expect(small == .bytes(1 << 20))
+        #expect(small.bytes == 1 << 20)
+        #expect(small != .gigabytes(1))
         #expect(Set([CachePeerConfiguration.FailureDetection.standard, .fast]).count == 2)
     }
 

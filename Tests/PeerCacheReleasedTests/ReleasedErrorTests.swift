@@ -79,7 +79,10 @@ import PeerCacheTestTraits
             } catch let error
                 as PeerCacheError
             {
-                #expect(error.code == .encodingFailed && error.underlying is NoDatabase && error.line > 0 && !error.file.isEmpty)
+                #expect(error.code == .encodingFailed)
+                #expect(error.underlying is NoDatabase)
+                #expect(error.line > 0)
+                #expect(!error.file.isEmpty)
                 #expect(error.description.hasPrefix("PeerCacheError.encodingFailed: \(error.message)"))
             }
             // Start a second peer on a port that is already in use.

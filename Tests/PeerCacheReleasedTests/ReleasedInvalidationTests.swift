@@ -38,8 +38,10 @@ import PeerCacheTestTraits
         try await cache.set(1, "one")
         try await cache.remove(1)
         let event: KeyEvent = try #require(try await cache.explain(1).lastEvent)
-        #expect(event.loss == .removed && event.description.hasPrefix("removed"))
-        #expect((event.millisecondsAgo ?? 0) >= 0 && (event.peer ?? peer.id) == peer.id)
+        #expect(event.loss == .removed)
+        #expect(event.description.hasPrefix("removed"))
+        #expect((event.millisecondsAgo ?? 0) >= 0)
+        #expect((event.peer ?? peer.id) == peer.id)
     }
 
     /// The switch has no `default`, so a new case would break programs like this one.
@@ -71,6 +73,7 @@ import PeerCacheTestTraits
         try await cache.set("\u{E9}", "composed")
         try await cache.set("e\u{301}", "decomposed")
         let error = await #expect(throws: PeerCacheError.self) { try await cache.getMany(["\u{E9}", "e\u{301}"]) }
-        #expect(error?.code == .ambiguousKeys && error?.code.description == "ambiguousKeys")
+        #expect(error?.code == .ambiguousKeys)
+        #expect(error?.code.description == "ambiguousKeys")
     }
 }

@@ -80,9 +80,11 @@ extension PeerEvent {
                 }
             }
             try await run
-            #expect(lines.contains { $0.hasPrefix("joined shop-2  \(second.id) 127.0.0.1:") } && lines.contains("leaving \(second.id)"))
+            #expect(lines.contains { $0.hasPrefix("joined shop-2  \(second.id) 127.0.0.1:") })
+            #expect(lines.contains("leaving \(second.id)"))
         }
-        #expect(PeerEvent.dead(id: "a", .silent) != .dead(id: "a", .crashed) && PeerEvent.Cause(rawValue: "replaced") == .replaced)
+        #expect(PeerEvent.dead(id: "a", .silent) != .dead(id: "a", .crashed))
+        #expect(PeerEvent.Cause(rawValue: "replaced") == .replaced)
         #expect(PeerEvent.foreignPeer(address: "a", reason: "b").line == "foreign a: b")
     }
 
@@ -101,32 +103,58 @@ extension PeerEvent {
             try await cache.set(1, "set")
             try await cache.remove(2)
             let peer = peers[0].snapshot()
-            #expect(peer.id == peers[0].id && peer.cluster == "released" && peer.memberCount == 2 && peer.placementDigest != 0)
-            #expect(
-                peer.members.map(\.id) == peers.map(\.id).sorted() && peer.members.allSatisfy { $0.status == "alive" && $0.name.isEmpty }
-            )
-            #expect(peer.members.reduce(0) { $0 + $1.ownedSlots } == 16_384 && peer.members.contains { $0.address == peers[0].address })
-            #expect(peer.entries > 0 && peer.storeBytes > 0 && peer.storeBytes <= peer.storeBytesMax && peer.nearEntries > 0)
+            #expect(peer.id == peers[0].id)
+            #expect(peer.cluster == "released")
+            #expect(peer.memberCount == 2)
+            #expect(peer.placementDigest != 0)
+            #expect(peer.members.map(\.id) == peers.map(\.id).sorted())
+            #expect(peer.members.allSatisfy { $0.status == "alive" && $0.name.isEmpty })
+            #expect(peer.members.reduce(0) { $0 + $1.ownedSlots } == 16_384)
+            #expect(peer.members.contains { $0.address == peers[0].address })
+            #expect(peer.entries > 0)
+            #expect(peer.storeBytes > 0)
+            #expect(peer.storeBytes <= peer.storeBytesMax)
+            #expect(peer.nearEntries > 0)
             #expect(
                 [peer.evictions, peer.expiries, peer.invalidationGaps, peer.sharersDisplaced, peer.journalOverflows] == [0, 0, 0, 0, 0]
             )
-            #expect(peer.invalidationsSent + peer.invalidationsReceived < 10 && peer.journalEntries < 10 && peer.peerErrors == 0)
-            #expect(peer.slotsUnsettled + peer.slotsOwed + peer.slotsDirty + peer.slotsSilent == 0 && peer.loadersRunning == 0)
-            #expect(peer.peerRequests > 0 && peer.regions == [] && peers[0].adminAddress == nil)
+            #expect(peer.invalidationsSent + peer.invalidationsReceived < 10)
+            #expect(peer.journalEntries < 10)
+            #expect(peer.peerErrors == 0)
+            #expect(peer.slotsUnsettled + peer.slotsOwed + peer.slotsDirty + peer.slotsSilent == 0)
+            #expect(peer.loadersRunning == 0)
+            #expect(peer.peerRequests > 0)
+            #expect(peer.regions == [])
+            #expect(peers[0].adminAddress == nil)
             let counts = try #require(peer.caches["c"])
-            #expect(counts.nearHits + counts.ownHits + counts.peerHits + counts.misses == 40 && counts.nearHits == 20)
-            #expect(counts.sets == 1 && counts.removes == 1 && counts.loads > 0 && counts.loadErrors + counts.fallbackLoads == 0)
-            #expect(counts.coalescedWaits + counts.loadsRefused + counts.served + counts.nearStale == 0 && counts.loadsRunning == 0)
-            #expect(counts.entries > 0 && counts.bytes > 0 && (counts.nearSamples > 0) == (counts.nearStalePPM != nil))
+            #expect(counts.nearHits + counts.ownHits + counts.peerHits + counts.misses == 40)
+            #expect(counts.nearHits == 20)
+            #expect(counts.sets == 1)
+            #expect(counts.removes == 1)
+            #expect(counts.loads > 0)
+            #expect(counts.loadErrors + counts.fallbackLoads == 0)
+            #expect(counts.coalescedWaits + counts.loadsRefused + counts.served + counts.nearStale == 0)
+            #expect(counts.loadsRunning == 0)
+            #expect(counts.entries > 0)
+            #expect(counts.bytes > 0)
+            #expect((counts.nearSamples > 0) == (counts.nearStalePPM != nil))
             let decoded = try JSONDecoder().decode(PeerSnapshot.self, from: JSONEncoder().encode(peer))
             #expect(decoded == peer)
 
             #expect(try await cache.get(30) == "row 30")
             let key: KeyExplanation = try await cache.explain(30)
-            #expect(0..<16_384 ~= key.slot && key.owner == key.replicas.first && key.replicas.count == 2 && key.answeredBy == key.owner)
-            #expect(key.isHeld && key.stamp != nil && key.hasNearCopy && key.isOwnedHere == (key.owner == peers[0].id))
-            #expect(peers.compactMap(\.address).contains(key.ownerAddress ?? "") && key.ageMilliseconds ?? -1 >= 0)
-            #expect(0...60_000 ~= key.ttlLeftMilliseconds ?? -1 && key.description.hasPrefix("slot \(key.slot), owner "))
+            #expect(0..<16_384 ~= key.slot)
+            #expect(key.owner == key.replicas.first)
+            #expect(key.replicas.count == 2)
+            #expect(key.answeredBy == key.owner)
+            #expect(key.isHeld)
+            #expect(key.stamp != nil)
+            #expect(key.hasNearCopy)
+            #expect(key.isOwnedHere == (key.owner == peers[0].id))
+            #expect(peers.compactMap(\.address).contains(key.ownerAddress ?? ""))
+            #expect(key.ageMilliseconds ?? -1 >= 0)
+            #expect(0...60_000 ~= key.ttlLeftMilliseconds ?? -1)
+            #expect(key.description.hasPrefix("slot \(key.slot), owner "))
             let source =
                 switch key.lastRead {
                 case .near, .absent, .fallback, nil:
@@ -134,9 +162,11 @@ extension PeerEvent {
                 case .own, .peer, .loaded:
                     "expected"
                 }
-            #expect(source == "expected" && ReadSource.loaded.rawValue == "loaded")
+            #expect(source == "expected")
+            #expect(ReadSource.loaded.rawValue == "loaded")
             let readiness: PeerReadiness = peers[0].readiness
-            #expect(readiness.isReady && readiness.reasons.isEmpty)
+            #expect(readiness.isReady)
+            #expect(readiness.reasons.isEmpty)
         }
     }
 
@@ -160,8 +190,13 @@ extension PeerEvent {
         let decoder = JSONDecoder()
         let peer = try decoder.decode(PeerSnapshot.self, from: Data(snapshot.utf8))
         let south = try #require(peer.regions?.first)
-        #expect(south.name == "south" && south.isReached && south.behindMilliseconds == 20 && south.keysWaiting == 21)
-        #expect(peer.peerErrors == 19 && peer.caches["c"]?.nearStalePPM == 500_000 && peer.members[0].ownedSlots == 16_384)
+        #expect(south.name == "south")
+        #expect(south.isReached)
+        #expect(south.behindMilliseconds == 20)
+        #expect(south.keysWaiting == 21)
+        #expect(peer.peerErrors == 19)
+        #expect(peer.caches["c"]?.nearStalePPM == 500_000)
+        #expect(peer.members[0].ownedSlots == 16_384)
         #expect(try decoder.decode(KeyExplanation.self, from: Data(explanation.utf8)).lastRead == .absent)
         #expect(try decoder.decode(PeerReadiness.self, from: Data(#"{"isReady":false,"reasons":["r"]}"#.utf8)).reasons == ["r"])
         let member = #"{"id":"a","address":"10.0.0.1:7600","name":"n","zone":"z"}"#

@@ -32,7 +32,8 @@ private actor PriceTable {
             try await eventually("both peers have the price") { prices.allSatisfy { $0.value == 1 } }
             await database.raisePrice()
             try await prices[0].reload()
-            #expect(prices.map(\.value) == [2, 2] && prices.allSatisfy { $0.age != nil })
+            #expect(prices.map(\.value) == [2, 2])
+            #expect(prices.allSatisfy { $0.age != nil })
         }
     }
 
@@ -43,8 +44,11 @@ private actor PriceTable {
         ]
         let reader = ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: variables))
         let configuration = try CachePeerConfiguration(reading: reader)
-        #expect(configuration.cluster == "shop" && configuration.bind == .init(host: "127.0.0.1", port: 7700))
-        #expect(configuration.memory == .megabytes(128) && configuration.identity.zone == "a" && configuration.minimumPeers == 2)
+        #expect(configuration.cluster == "shop")
+        #expect(configuration.bind == .init(host: "127.0.0.1", port: 7700))
+        #expect(configuration.memory == .megabytes(128))
+        #expect(configuration.identity.zone == "a")
+        #expect(configuration.minimumPeers == 2)
     }
 
     @Test func cacheOptionsKeepTheirDefaults() {

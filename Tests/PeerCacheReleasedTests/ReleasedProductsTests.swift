@@ -49,7 +49,8 @@ private struct OurStore: TierStore {
             try await cluster.stop(cluster.peers[0])
             try await cluster.settle()
             cluster.clock.advance(by: .seconds(60))
-            #expect(cluster.peers.count == 2 && cluster.peers.last === third)
+            #expect(cluster.peers.count == 2)
+            #expect(cluster.peers.last === third)
             return try await cache(third).getMany(0..<50)
         }
         #expect(values.keys.sorted() == Array(10..<50))
@@ -88,7 +89,8 @@ private struct OurStore: TierStore {
                 databases: ["texts", .init(cache: "other", options: .init(copies: 1))],
                 connectionsMax: 10
             )
-            #expect(RedisPort.Database.standard.map(\.cache).first == "redis-0" && port.address == nil)
+            #expect(RedisPort.Database.standard.map(\.cache).first == "redis-0")
+            #expect(port.address == nil)
             let service: any Service = port
             try await withThrowingTaskGroup(of: Void.self) { group in
                 defer { group.cancelAll() }

@@ -23,11 +23,14 @@ import PeerCacheTestTraits
 
     @Test func manualClockMovesOnlyWhenAdvancedOrSet() {
         let clock = ManualClock()
-        #expect(clock.nanoseconds == 0 && clock.wallMilliseconds == 1_700_000_000_000)
+        #expect(clock.nanoseconds == 0)
+        #expect(clock.wallMilliseconds == 1_700_000_000_000)
         clock.advance(by: .milliseconds(1500))
-        #expect(clock.nanoseconds == 1_500_000_000 && clock.wallMilliseconds == 1_700_000_001_500)
+        #expect(clock.nanoseconds == 1_500_000_000)
+        #expect(clock.wallMilliseconds == 1_700_000_001_500)
         clock.setWallClock(milliseconds: 5)
-        #expect(clock.nanoseconds == 1_500_000_000 && clock.wallMilliseconds == 5)
+        #expect(clock.nanoseconds == 1_500_000_000)
+        #expect(clock.wallMilliseconds == 5)
         #expect(ManualClock(wallMilliseconds: 7).wallMilliseconds == 7)
     }
 

@@ -51,8 +51,10 @@ import Testing
         }
         let number = try #require(cluster.start(seat: 4, advertised: SimulatedCluster.address(0)))
         cluster.advance(by: 300 * second)
-        #expect(refuted == 0 && cluster.falsePositives.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.falsePositives)")
-        #expect(conflicts > 0 && cluster.viewCount(of: number) == 5)
+        #expect(refuted == 0, "PEERCACHE_SEED=\(seed): \(cluster.falsePositives)")
+        #expect(cluster.falsePositives.isEmpty, "PEERCACHE_SEED=\(seed): \(cluster.falsePositives)")
+        #expect(conflicts > 0)
+        #expect(cluster.viewCount(of: number) == 5)
         expectAgreement(cluster, within: 1, "one view")
     }
 
@@ -142,7 +144,8 @@ import Testing
         let dead = cluster.counts.dead
         let suspected = cluster.counts.suspected
         cluster.advance(by: 300 * second)
-        #expect(cluster.counts.dead == dead && cluster.counts.suspected == suspected)
+        #expect(cluster.counts.dead == dead)
+        #expect(cluster.counts.suspected == suspected)
         #expect(cluster.view(0).members.allSatisfy { $0.record.incarnation <= 16 })
         expectAgreement(cluster, within: 1, "six peers")
     }
@@ -166,7 +169,8 @@ import Testing
         let cluster = cluster(6)
         cluster.apply(.cutOneWay(from: 1, to: 4, for: 120 * second))
         cluster.advance(by: 150 * second)
-        #expect(cluster.falsePositives.isEmpty && cluster.counts.dead == 0)
+        #expect(cluster.falsePositives.isEmpty)
+        #expect(cluster.counts.dead == 0)
         expectAgreement(cluster, within: 15, "six peers")
     }
 

@@ -18,6 +18,7 @@ import Testing
         let one = SimulatedCluster(scenario, seed: seed)
         let other = SimulatedCluster(scenario, seed: seed)
         #expect(one.run() == other.run())
-        #expect(one.trace == other.trace && one.counts == other.counts, "PEERCACHE_SEED=\(seed)")
+        #expect(one.trace == other.trace, "PEERCACHE_SEED=\(seed)")
+        #expect(one.counts == other.counts, "PEERCACHE_SEED=\(seed)")
     }
 }

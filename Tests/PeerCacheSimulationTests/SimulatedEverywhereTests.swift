@@ -12,7 +12,10 @@ import Testing
         var simulation = SimulatedEverywhere(seed: seed)
         simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.confirmed > 10 && simulation.loads > 10 && simulation.kills > 0 && simulation.cuts > 0)
+        #expect(simulation.confirmed > 10)
+        #expect(simulation.loads > 10)
+        #expect(simulation.kills > 0)
+        #expect(simulation.cuts > 0)
     }
 
     /// The simulation must detect these deliberate bugs. Each bug lets a new instance get an outdated value from a peer:

@@ -19,7 +19,9 @@ import PeerCacheTestTraits
             }
         }
         // Make sure that the simulation actually exercised the cache.
-        #expect(statistics.writes > 0 && statistics.hits > 0 && statistics.votes > 0)
+        #expect(statistics.writes > 0)
+        #expect(statistics.hits > 0)
+        #expect(statistics.votes > 0)
     }
 
     /// Each seed produces a situation in which a slot could stay unavailable after all peers have returned:

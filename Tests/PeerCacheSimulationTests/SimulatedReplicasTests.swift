@@ -27,7 +27,8 @@ import Testing
         var simulation = try SimulatedReplicas(.init(sessions: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.statistics.increments > 50 && simulation.statistics.sessionReads > 50)
+        #expect(simulation.statistics.increments > 50)
+        #expect(simulation.statistics.sessionReads > 50)
     }
 
     @Test(arguments: Seeds.sweep(1...2)) func sessionsSurviveInFullStores(seed: UInt64) throws {
@@ -74,7 +75,8 @@ import Testing
         var simulation = try SimulatedReplicas(.init(acknowledging: seed))
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.statistics.crashes > 0 && simulation.statistics.replays > 0)
+        #expect(simulation.statistics.crashes > 0)
+        #expect(simulation.statistics.replays > 0)
     }
 
     /// Covers tag removals, expiry, failing loaders and `getOrLoad`. A read must never return a value that was replaced or removed before
@@ -97,7 +99,8 @@ import Testing
         var simulation = try SimulatedReplicas(scenario)
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(seed)")
-        #expect(simulation.statistics.derivedLoads > 20 && simulation.statistics.tagRemovals > 20)
+        #expect(simulation.statistics.derivedLoads > 20)
+        #expect(simulation.statistics.tagRemovals > 20)
     }
 
     /// A replica misses a write. Before the replica catches up, a tag removal deletes the written value.
@@ -175,6 +178,8 @@ import Testing
         try simulation.run()
         #expect(simulation.problem == nil, "PEERCACHE_SEED=\(scenario.seed)")
         let statistics = simulation.statistics
-        #expect(statistics.joins + statistics.leaves + statistics.splits > 0 && statistics.transferBatches > 0 && statistics.hits > 0)
+        #expect(statistics.joins + statistics.leaves + statistics.splits > 0)
+        #expect(statistics.transferBatches > 0)
+        #expect(statistics.hits > 0)
     }
 }

@@ -21,7 +21,8 @@ import PeerCacheTestTraits
         expected.sort { $0 < $1 }
         for (time, number) in expected {
             let entry = queue.pop()
-            #expect(entry?.time == time && entry?.payload == number)
+            #expect(entry?.time == time)
+            #expect(entry?.payload == number)
         }
         #expect(queue.pop() == nil)
     }
@@ -87,8 +88,11 @@ import PeerCacheTestTraits
     @Test func faultWithoutTargetIsCountedAsIdle() {
         let cluster = SimulatedCluster(Scenario(peers: 2), seed: seed)
         cluster.start()
-        #expect(!cluster.apply(.crash(7)) && !cluster.apply(.start(1)) && !cluster.apply(.leave(9)))
-        #expect(cluster.counts.faultsSkipped == 3 && cluster.counts.faultsApplied == 0)
+        #expect(!cluster.apply(.crash(7)))
+        #expect(!cluster.apply(.start(1)))
+        #expect(!cluster.apply(.leave(9)))
+        #expect(cluster.counts.faultsSkipped == 3)
+        #expect(cluster.counts.faultsApplied == 0)
     }
 
     @Test func aRunThatExercisedNothingFails() {

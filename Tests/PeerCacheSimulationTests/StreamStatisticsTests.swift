@@ -28,6 +28,7 @@ import Testing
 
     @Test func withoutLossEveryProbeIsAnsweredAtOnce() {
         let none = StreamMeasurements.probes(1_000, lossPercent: 0, seed: Self.seed)
-        #expect(none.fast == 100_000 && none.slow == 0)
+        #expect(none.fast == 100_000)
+        #expect(none.slow == 0)
     }
 }

@@ -61,7 +61,8 @@ import Testing
             next = page.next
             pages += 1
         }
-        #expect(keys.count == stored.count && Set(keys) == stored)
+        #expect(keys.count == stored.count)
+        #expect(Set(keys) == stored)
         #expect(pages > 1 || count < 30_000)
     }
 }

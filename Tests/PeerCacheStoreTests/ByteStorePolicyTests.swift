@@ -157,7 +157,8 @@ import Testing
         }
         let before = subject.store.memory.usedBytes
         try subject.store.setQuota(one, 1 << 20)
-        #expect(subject.store.usage(of: one).bytes <= 1 << 20 && subject.store.usage(of: other).entries == 2000)
+        #expect(subject.store.usage(of: one).bytes <= 1 << 20)
+        #expect(subject.store.usage(of: other).entries == 2000)
         #expect(subject.store.checkInvariants() == nil)
         try subject.store.setQuota(one, 2 << 20)
         for number in 0..<2000 {
@@ -203,7 +204,8 @@ import Testing
             subject.write(subject.key(number, cache))
         }
         #expect(subject.write(subject.key(3, cache), bytes: 2 << 20) == .discarded)
-        #expect(subject.store.usage(of: cache).entries == 499 && !subject.read(subject.key(3, cache)))
+        #expect(subject.store.usage(of: cache).entries == 499)
+        #expect(!subject.read(subject.key(3, cache)))
     }
 
     /// Setting a quota on a full cache must evict evenly from all shards. Later writes could not correct an imbalance, because a write

@@ -45,7 +45,10 @@ import Testing
             }
             // Short values are copied to the reader's stack anyway, so they are passed regardless of the limit.
             let isCopied = byteCount <= limit || byteCount < 1000
-            #expect(isHit && seen.count == 1 && seen.first?.stored == byteCount && seen.first?.copied == (isCopied ? byteCount : 0))
+            #expect(isHit)
+            #expect(seen.count == 1)
+            #expect(seen.first?.stored == byteCount)
+            #expect(seen.first?.copied == (isCopied ? byteCount : 0))
         }
     }
 

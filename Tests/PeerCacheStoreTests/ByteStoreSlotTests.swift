@@ -57,16 +57,19 @@ import Testing
         #expect(fixture.apply(second, Fixture.stamp(60)) == .discarded)
         #expect(fixture.apply(second, Fixture.stamp(80)) == .stored)
         let isDropped = fixture.drop(second)
-        #expect(isDropped && fixture.apply(second, Fixture.stamp(79)) == .discarded)
+        #expect(isDropped)
+        #expect(fixture.apply(second, Fixture.stamp(79)) == .discarded)
         // Entries that other caches drop during the transfer have no effect on this cache.
         #expect(fixture.apply(foreign, Fixture.stamp(200)) == .stored)
         let isForeignDropped = fixture.drop(foreign)
-        #expect(isForeignDropped && fixture.knownStamp(second) == Fixture.stamp(80))
+        #expect(isForeignDropped)
+        #expect(fixture.knownStamp(second) == Fixture.stamp(80))
         // Restarting the transfer does not forget the entries that were dropped during it.
         store.beginTransfer(fixture.slot, [fixture.cache])
         #expect(fixture.apply(second, Fixture.stamp(79)) == .discarded)
         store.endTransfer(fixture.slot) { $0 == fixture.cache }
-        #expect(fixture.storedInfo(first) != nil && fixture.storedInfo(second) == nil)
+        #expect(fixture.storedInfo(first) != nil)
+        #expect(fixture.storedInfo(second) == nil)
         #expect(fixture.apply(fixture.key("third"), Fixture.stamp(99)) == .discarded)
         #expect(store.checkInvariants() == nil)
     }
@@ -101,7 +104,8 @@ import Testing
         fixture.apply(key, Fixture.stamp(5))
         #expect(!fixture.store.isEmpty(fixture.slot))
         let isDropped = fixture.drop(key)
-        #expect(isDropped && !fixture.store.isEmpty(fixture.slot), "the watermark must remain to reject older entries from other peers")
+        #expect(isDropped, "the watermark must remain to reject older entries from other peers")
+        #expect(!fixture.store.isEmpty(fixture.slot), "the watermark must remain to reject older entries from other peers")
         fixture.store.release(fixture.slot)
         #expect(fixture.store.isEmpty(fixture.slot))
         fixture.store.adopt(fixture.slot)

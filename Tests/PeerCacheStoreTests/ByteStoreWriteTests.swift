@@ -166,7 +166,8 @@ import PeerCacheTestTraits
             #expect(fixture.apply(key, Fixture.stamp(number)) == .stored)
             #expect(fixture.storedInfo(key)?.stamp == Fixture.stamp(number))
         }
-        #expect(fixture.store.memory.entries <= 36 && fixture.store.memory.entries >= 24)
+        #expect(fixture.store.memory.entries <= 36)
+        #expect(fixture.store.memory.entries >= 24)
         #expect(fixture.store.checkInvariants() == nil)
         #expect(fixture.contents(of: fixture.slot).count == fixture.store.memory.entries)
         #expect(fixture.store.memory.usedBytes < 4 << 20, "the index does not grow for colliding hashes")

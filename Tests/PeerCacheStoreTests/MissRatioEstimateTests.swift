@@ -110,7 +110,8 @@ import PeerCacheTestTraits
                 }
             }
         }
-        #expect(hits == 0 && store.missRatioEstimate(store.memory) == MissRatioEstimate())
+        #expect(hits == 0)
+        #expect(store.missRatioEstimate(store.memory) == MissRatioEstimate())
     }
 
     /// A cache with a quota would not benefit from more memory.

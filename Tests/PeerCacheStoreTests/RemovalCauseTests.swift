@@ -78,7 +78,8 @@ import PeerCacheTestTraits
         let subject = try Subject()
         subject.put("others", 0..<Self.count)  // These writes evict other keys, which records their causes.
         let (count, right) = subject.misses("never", nil)
-        #expect(count == Self.count && right >= 0.95, "\(right)")
+        #expect(count == Self.count, "\(right)")
+        #expect(right >= 0.95, "\(right)")
         #expect(subject.store.checkInvariants() == nil)
     }
 
@@ -91,7 +92,8 @@ import PeerCacheTestTraits
             others += 1000
         }
         let (count, right) = subject.misses("evicted", .evicted)
-        #expect(count > Self.count * 9 / 10 && right >= 0.95, "\(right) of \(count)")
+        #expect(count > Self.count * 9 / 10, "\(right) of \(count)")
+        #expect(right >= 0.95, "\(right) of \(count)")
     }
 
     @Test func reportsExpiry() throws {
@@ -101,7 +103,8 @@ import PeerCacheTestTraits
         #expect(subject.misses("expired", .expired) == (Self.count, 1))
         subject.runMaintenance()
         let (count, right) = subject.misses("expired", .expired)
-        #expect(count == Self.count && right >= 0.95, "\(right)")
+        #expect(count == Self.count, "\(right)")
+        #expect(right >= 0.95, "\(right)")
     }
 
     @Test func reportsRemoval() throws {
@@ -115,7 +118,8 @@ import PeerCacheTestTraits
         }
         subject.runMaintenance()  // This collects most of the tombstones, because they exceed their share of the limit.
         let (count, right) = subject.misses("removed", .removed)
-        #expect(count == Self.count && right >= 0.95, "\(right)")
+        #expect(count == Self.count, "\(right)")
+        #expect(right >= 0.95, "\(right)")
     }
 
     @Test func reportsTagRemoval() throws {
@@ -128,7 +132,8 @@ import PeerCacheTestTraits
         // The removed values are dropped one by one as new values need the room.
         subject.put("others", 0..<Self.count)
         let (count, right) = subject.misses("tagged", .tagged)
-        #expect(count == Self.count && right >= 0.95, "\(right)")
+        #expect(count == Self.count, "\(right)")
+        #expect(right >= 0.95, "\(right)")
     }
 
     @Test func reportsClearedCacheAsRemoval() throws {
@@ -150,7 +155,8 @@ import PeerCacheTestTraits
         subject.milliseconds += 2000
         subject.runMaintenance()
         let expired = try #require(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) })
-        #expect(expired.cause == .expired && abs(expired.at.distance(to: subject.now)) <= 32)
+        #expect(expired.cause == .expired)
+        #expect(abs(expired.at.distance(to: subject.now)) <= 32)
         subject.put("key", 0..<1)
         #expect(subject.with("key", 0) { subject.store.past($0, $1, now: subject.now) }?.cause == .expired)
         let stamp = subject.stamp()
@@ -186,7 +192,8 @@ import PeerCacheTestTraits
             _ = store.expire(now: now, entriesMax: .max)
             let found = store.past(key.id, key.bytes, now: now)
             let past = try #require(found)
-            #expect(past.cause == .expired && abs(past.at.distance(to: now)) <= 40, "\(number): \(past.at.distance(to: now))")
+            #expect(past.cause == .expired, "\(number): \(past.at.distance(to: now))")
+            #expect(abs(past.at.distance(to: now)) <= 40, "\(number): \(past.at.distance(to: now))")
         }
         #expect(store.checkInvariants() == nil)
     }

@@ -83,7 +83,10 @@ import Testing
         #expect(applyAbsence(fixture, key, Fixture.stamp(5)) == .stored, "the absence replaces a value that the loader no longer returns")
         #expect(fixture.read(key) == nil)
         let info = try #require(fixture.storedInfo(key))
-        #expect(info.isAbsence && info.isTombstone && info.valueBytes == 0 && info.expiry == Fixture.now.later(by: 60_005 / 64))
+        #expect(info.isAbsence)
+        #expect(info.isTombstone)
+        #expect(info.valueBytes == 0)
+        #expect(info.expiry == Fixture.now.later(by: 60_005 / 64))
         #expect(fixture.apply(key, Fixture.stamp(4)) == .superseded)
         #expect(fixture.read(key) == nil)
         #expect(fixture.apply(key, Fixture.stamp(6)) == .stored)
@@ -106,7 +109,8 @@ import Testing
             now: Fixture.now
         )
         _ = try page.withUnsafeBytes { try target.store.merge($0, request: pull, isPossiblyStale: false, context) }
-        #expect(target.storedInfo(key) == source.storedInfo(key) && target.storedInfo(key)?.isAbsence == true)
+        #expect(target.storedInfo(key) == source.storedInfo(key))
+        #expect(target.storedInfo(key)?.isAbsence == true)
     }
 
     /// The test records more absences than the store has room for.
@@ -120,7 +124,8 @@ import Testing
             applyAbsence(fixture, fixture.key("unknown \(number)"), Fixture.stamp(0))
         }
         #expect(removed.allSatisfy { fixture.storedInfo($0)?.stamp == Fixture.stamp(100) })
-        #expect(fixture.store.memory.evictions > 0 && fixture.store.memory.collectedTombstones == 0)
+        #expect(fixture.store.memory.evictions > 0)
+        #expect(fixture.store.memory.collectedTombstones == 0)
         for key in removed {
             #expect(fixture.apply(key, Fixture.stamp(99)) != .stored)
         }

@@ -65,7 +65,8 @@ import Testing
         remove((0..<5000).map(tag), at: 2)
         #expect(keys.allSatisfy { fixture.read($0) != nil })
         let charge = fixture.store.tagLog.charge
-        #expect(charge > 0 && charge <= fixture.store.memory.limit / 32)
+        #expect(charge > 0)
+        #expect(charge <= fixture.store.memory.limit / 32)
         #expect(fixture.store.memory.usedBytes == before + charge)
         #expect(fixture.store.checkInvariants() == nil)
     }
@@ -84,7 +85,8 @@ import Testing
         store(old, tags: [HashedTag(rawValue: UInt64(tag(1).lowerHalf))], at: 1)
         store(new, tags: [tag(2)], at: 1)
         remove([tag(1), HashedTag(rawValue: UInt64(tag(2).lowerHalf))], at: 2)
-        #expect(fixture.read(old) == nil && fixture.read(new) == nil)
+        #expect(fixture.read(old) == nil)
+        #expect(fixture.read(new) == nil)
     }
 
     @Test(arguments: [false, true]) func removedValuesStayRemovedAfterTheirRecordIsDiscarded(sweepsInBackground: Bool) {
@@ -105,7 +107,8 @@ import Testing
             }
         }
         #expect(fixture.store.tagLog.discardedClock(in: fixture.cache) > StoreFixture.stamp(10).clock)
-        #expect(fixture.read(stored) == nil && fixture.read(late) == nil)
+        #expect(fixture.read(stored) == nil)
+        #expect(fixture.read(late) == nil)
         #expect(store(loaded, tags: [tag(-1)], at: 3, kind: .fill) == .discarded)
         #expect(store(loaded, tags: [tag(-1)], at: 30, kind: .fill) == .stored)
         // An old value from a handoff is accepted, because the previous owner has already checked its tags.

@@ -68,14 +68,16 @@ import Testing
                     parts = (Array(tags), Array(value))
                 }
             }
-            #expect(parts?.0 == tags.bytes && parts?.1 == value, "\(length) bytes")
+            #expect(parts?.0 == tags.bytes, "\(length) bytes")
+            #expect(parts?.1 == value, "\(length) bytes")
             var copy = [UInt8](repeating: 0, count: tags.bytes.count + length)
             _ = copy.withUnsafeMutableBytes { fixture.store.copy(key.id, bytes, into: $0, now: StoreFixture.now, withTags: true) }
             #expect(copy == tags.bytes + value, "\(length) bytes")
             copy = [UInt8](repeating: 0, count: length)
             _ = copy.withUnsafeMutableBytes { fixture.store.copy(key.id, bytes, into: $0, now: StoreFixture.now) }
             #expect(copy == value, "\(length) bytes")
-            #expect(fixture.store.tags(key.id, bytes) == tags && fixture.storedInfo(key)?.valueBytes == length)
+            #expect(fixture.store.tags(key.id, bytes) == tags)
+            #expect(fixture.storedInfo(key)?.valueBytes == length)
         }
         #expect(fixture.store.checkInvariants() == nil)
     }
@@ -91,10 +93,12 @@ import Testing
         fixture.apply(none, StoreFixture.stamp(4))
         fixture.store.removeTags([TagRemovalRecord(tag: HashedTag(rawValue: 1), clock: StoreFixture.stamp(10).clock)], in: fixture.cache)
         for key in [one, both] {
-            #expect(fixture.read(key) == nil && fixture.storedInfo(key) == nil)
+            #expect(fixture.read(key) == nil)
+            #expect(fixture.storedInfo(key) == nil)
         }
         for key in [other, none] {
-            #expect(fixture.read(key) != nil && fixture.storedInfo(key) != nil)
+            #expect(fixture.read(key) != nil)
+            #expect(fixture.storedInfo(key) != nil)
         }
         // The removal raises the key's latest known stamp, so that a concurrent update notices the removal. The store rejects writes that
         // are older than the removed value.

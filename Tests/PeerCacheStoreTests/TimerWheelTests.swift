@@ -31,7 +31,8 @@ import PeerCacheTestTraits
             calls += 1
         }
         #expect(run.wheelCount == 0)
-        #expect(calls >= 1000 && calls <= 2100, "each entry is visited at most twice: \(calls)")
+        #expect(calls >= 1000, "each entry is visited at most twice: \(calls)")
+        #expect(calls <= 2100, "each entry is visited at most twice: \(calls)")
     }
 }
 

@@ -48,7 +48,8 @@ import PeerCacheTestTraits
                 try await caches(cluster)[0].set(key, "v")
             }
             let third = try await cluster.join()
-            #expect(cluster.peers.count == 3 && cluster.peers[2] === third)
+            try #require(cluster.peers.count == 3)
+            #expect(cluster.peers[2] === third)
             try await expect(caches(cluster), 0..<50, "v")
             // A peer hands off its values when it stops, because it might be the only peer that has them.
             let first = cluster.peers[0]

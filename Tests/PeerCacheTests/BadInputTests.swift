@@ -202,11 +202,13 @@ import PeerCacheTestTraits
                 } catch is NoDatabase {
                     local += 1
                 } catch let error as PeerCacheError {
-                    #expect(error.code == .loadFailed && error.message.contains("NoDatabase"))
+                    #expect(error.code == .loadFailed)
+                    #expect(error.message.contains("NoDatabase"))
                     remote += 1
                 }
             }
-            #expect(local > 0 && remote > 0)
+            #expect(local > 0)
+            #expect(remote > 0)
             #expect(loads.withLock { $0 } == 20)
         }
     }
@@ -225,11 +227,13 @@ import PeerCacheTestTraits
                 } catch is CancellationError {
                     local += 1
                 } catch let error as PeerCacheError {
-                    #expect(error.code == .loadFailed && error.message.contains("CancellationError"))
+                    #expect(error.code == .loadFailed)
+                    #expect(error.message.contains("CancellationError"))
                     remote += 1
                 }
             }
-            #expect(local > 0 && remote > 0)
+            #expect(local > 0)
+            #expect(remote > 0)
         }
     }
 

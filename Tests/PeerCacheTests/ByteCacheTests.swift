@@ -56,7 +56,8 @@ import PeerCacheTestTraits
                 // A nil TTL means no expiry, even though the cache has a default TTL.
                 try await plain[2].set(key(id), ByteBuffer(string: "new \(id)"), ttl: nil)
                 let new = try #require(try await plain[1].get(key(id)))
-                #expect(new.value == ByteBuffer(string: "new \(id)") && new.ttl == nil)
+                #expect(new.value == ByteBuffer(string: "new \(id)"))
+                #expect(new.ttl == nil)
                 try await eventually("the near-cache entry is invalidated") { try await texts.get("key \(id)") == "new \(id)" }
             }
             let many = try await plain[2].getMany([key(7), key(100), key(3), key(7)])

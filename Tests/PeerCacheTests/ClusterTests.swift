@@ -121,7 +121,8 @@ import PeerCacheTestTraits
             for cache in caches {
                 let found = try await cache.getMany(0..<2000)
                 #expect(found.count == 1800)
-                #expect(found[1] == "row 1" && found[10] == nil)
+                #expect(found[1] == "row 1")
+                #expect(found[10] == nil)
             }
         }
     }

@@ -22,34 +22,48 @@ import PeerCacheTestTraits
             "otherRegion": "us=c:7600,d:7600", "tier": "redis://localhost:6379/0", "admin": "0.0.0.0:7601",
             "adminToken": "fedcba9876543210\r\n",
         ])
-        #expect(found.cluster == "shop" && found.role == .peer && found.bind == .init(host: "::1", port: 7700))
+        #expect(found.cluster == "shop")
+        #expect(found.role == .peer)
+        #expect(found.bind == .init(host: "::1", port: 7700))
         #expect(found.advertise == .init(host: "cache.example.com", port: 7701))
         #expect("\(found.discovery)".contains(#"["a:7600", "b:7600"]"#))
         #expect("\(found.security as Any)".contains(#""\#(secret)""#))
-        #expect(found.memory == .megabytes(128) && found.limits.valueBytesMax == 1 << 20)
-        #expect(found.identity.zone == "z" && found.identity.name == "n" && found.identity.region == "eu" && found.minimumPeers == 3)
-        #expect("\(found.otherRegions)".contains(#"["c:7600", "d:7600"]"#) && found.otherRegions.keys.contains("us"))
-        #expect(found.tier != nil && found.admin == .init(port: 7601, host: "0.0.0.0", token: "fedcba9876543210"))
+        #expect(found.memory == .megabytes(128))
+        #expect(found.limits.valueBytesMax == 1 << 20)
+        #expect(found.identity.zone == "z")
+        #expect(found.identity.name == "n")
+        #expect(found.identity.region == "eu")
+        #expect(found.minimumPeers == 3)
+        #expect("\(found.otherRegions)".contains(#"["c:7600", "d:7600"]"#))
+        #expect(found.otherRegions.keys.contains("us"))
+        #expect(found.tier != nil)
+        #expect(found.admin == .init(port: 7601, host: "0.0.0.0", token: "fedcba9876543210"))
 
         let observer = try read([
             "role": "proxy", "dns": "cache.internal:7600", "tlsCertificate": "/c", "tlsKey": "/k", "tlsRoots": "/r", "tlsNames": "n",
         ])
-        #expect(observer.role == .observer && "\(observer.discovery)".contains("cache.internal"))
+        #expect(observer.role == .observer)
+        #expect("\(observer.discovery)".contains("cache.internal"))
         #expect("\(observer.security as Any)".contains("mutualTLS"))
     }
 
     @Test func missingOrEmptySettingsUseDefaults() throws {
         for found in [try read([:]), try read(["memory": "", "bind": "", "peers": "", "secret": "", "zone": ""])] {
             let standard = CachePeerConfiguration(cluster: "peercache")
-            #expect(found.cluster == standard.cluster && found.memory == standard.memory && found.bind == standard.bind)
-            #expect(found.security == nil && found.admin == nil && found.minimumPeers == nil)
+            #expect(found.cluster == standard.cluster)
+            #expect(found.memory == standard.memory)
+            #expect(found.bind == standard.bind)
+            #expect(found.security == nil)
+            #expect(found.admin == nil)
+            #expect(found.minimumPeers == nil)
             _ = try CachePeer(configuration: found)
         }
     }
 
     @Test func arraysAndNumbersAreAccepted() throws {
         let found = try read(["peers": ConfigValue(.stringArray(["a:1", "b:2"]), isSecret: false), "name": 7])
-        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#) && found.identity.name == "7")
+        #expect("\(found.discovery)".contains(#"["a:1", "b:2"]"#))
+        #expect(found.identity.name == "7")
     }
 
     @Test func environmentVariablesMatchThoseOfTheNode() throws {
@@ -60,7 +74,8 @@ import PeerCacheTestTraits
         let found = try CachePeerConfiguration(
             reading: ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: variables))
         )
-        #expect("\(found.security as Any)".contains(#""0123456789abcdef""#) && found.minimumPeers == 2)
+        #expect("\(found.security as Any)".contains(#""0123456789abcdef""#))
+        #expect(found.minimumPeers == 2)
     }
 
     @Test(arguments: [
@@ -71,7 +86,8 @@ import PeerCacheTestTraits
     func invalidSettingErrorSuggestsARemedy(name: String, value: String, advice: String) throws {
         let error = #expect(throws: PeerCacheError.self) { try read([name: ConfigValue(.string(value), isSecret: false)]) }
         let message = try #require(error).message
-        #expect(message.hasPrefix("peercache.\(name) (PEERCACHE_") && message.contains(") is \"\(value)\": \(advice)"), "\(message)")
+        #expect(message.hasPrefix("peercache.\(name) (PEERCACHE_"), "\(message)")
+        #expect(message.contains(") is \"\(value)\": \(advice)"), "\(message)")
         #expect(error?.code == .invalidConfiguration)
     }
 
@@ -83,9 +99,11 @@ import PeerCacheTestTraits
         do {
             // Reading succeeds if this version of swift-configuration splits lines at CRLF. Otherwise, the error must mention CRLF.
             let found = try CachePeerConfiguration(reading: reader)
-            #expect(found.memory == .megabytes(128) && found.security != nil)
+            #expect(found.memory == .megabytes(128))
+            #expect(found.security != nil)
         } catch {
-            #expect(error.message.contains("CRLF") && !error.message.contains("0123456789abcdef"), "\(error)")
+            #expect(error.message.contains("CRLF"), "\(error)")
+            #expect(!error.message.contains("0123456789abcdef"), "\(error)")
         }
     }
 

@@ -85,9 +85,11 @@ private final class OtherGroup: EventLoopGroup {
         let error = #expect(throws: PeerCacheError.self) { try CachePeer(configuration: configuration) }
         #expect(error?.code == .invalidConfiguration)
         let message = error?.message ?? ""
-        #expect(message.contains(test.property) && message.contains(test.value), "\(message)")
+        #expect(message.contains(test.property), "\(message)")
+        #expect(message.contains(test.value), "\(message)")
         // Error messages must never reveal a secret.
-        #expect(!message.contains("long enough") && !message.contains("short"))
+        #expect(!message.contains("long enough"))
+        #expect(!message.contains("short"))
     }
 
     static let invalidOptions: [(String, CacheOptions)] = [

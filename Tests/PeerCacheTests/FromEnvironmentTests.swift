@@ -59,8 +59,11 @@ import Testing
     @Test func developmentModeKeepsTheOtherSettings() throws {
         let variables = ["PEERCACHE_CLUSTER": "staging", "PEERCACHE_MEMORY": "128MB", "PEERCACHE_ADMIN": "127.0.0.1:8180"]
         let found = try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: variables)
-        #expect(found.cluster == "staging" && found.memory == .megabytes(128) && found.admin == .init(port: 8180))
-        #expect(found.bind == CachePeerConfiguration.development(cluster: "staging").bind && found.security == nil)
+        #expect(found.cluster == "staging")
+        #expect(found.memory == .megabytes(128))
+        #expect(found.admin == .init(port: 8180))
+        #expect(found.bind == CachePeerConfiguration.development(cluster: "staging").bind)
+        #expect(found.security == nil)
         #expect(try CachePeerConfiguration.fromEnvironment(cluster: "shop", environment: [:]).cluster == "shop")
     }
 
@@ -95,7 +98,8 @@ import Testing
     ])
     func productionListensOnThePortOfItsPeers(name: String, value: String, port: Int) throws {
         let found = try read([name: value, "SECRET": Self.secret])
-        #expect(found.bind == .init(host: "::", port: port) && found.fallbackPortCount == 0)
+        #expect(found.bind == .init(host: "::", port: port))
+        #expect(found.fallbackPortCount == 0)
         #expect("\(found.security as Any)".contains(Self.secret))
         _ = try CachePeer(configuration: found)
         #expect(try read([name: value, "SECRET": Self.secret, "BIND": "0.0.0.0:1"]).bind == .init(host: "0.0.0.0", port: 1))

@@ -75,7 +75,9 @@ import PeerCacheTestTraits
         }
         for key in keys.prefix(200) {
             let nodes = ring.nodes(forKey: key, count: 3)
-            #expect(nodes.count == 3 && Set(nodes).count == 3 && nodes.first == ring.node(forKey: key))
+            #expect(nodes.count == 3)
+            #expect(Set(nodes).count == 3)
+            #expect(nodes.first == ring.node(forKey: key))
         }
         #expect(ring.nodes(forKey: "a", count: 9).count == 4)
         #expect(ring.nodes(forKey: "a", count: -1).isEmpty)

@@ -29,7 +29,8 @@ import PeerCacheTestTraits
             let counters = peers.compactMap { $0.snapshot().caches["c"] }
             for counter in counters {
                 #expect(counter.nearHits + counter.ownHits + counter.peerHits + counter.misses == 160)
-                #expect(counter.nearHits > 0 && counter.loadErrors == 0)
+                #expect(counter.nearHits > 0)
+                #expect(counter.loadErrors == 0)
             }
             #expect(counters.reduce(0) { $0 + $1.loads } == 120, "100 rows are loaded once, and 10 missing rows once per peer")
             // The snapshot's counters reach swift-metrics within a second or two.
@@ -55,17 +56,24 @@ import PeerCacheTestTraits
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(ttl: .seconds(60), nearFor: .zero)) }
             for id in 0..<30 {
                 let before = try await caches[0].explain(id)
-                #expect(!before.isHeld && before.stamp == nil && before.replicas.count == 2 && before.lastRead == nil)
+                #expect(!before.isHeld)
+                #expect(before.stamp == nil)
+                #expect(before.replicas.count == 2)
+                #expect(before.lastRead == nil)
                 try await caches[0].set(id, "v")
                 try await caches[0].expect(id, "v")
                 let after = try await caches[0].explain(id)
-                #expect(after.isHeld && after.stamp != nil && after.owner == after.replicas.first)
+                #expect(after.isHeld)
+                #expect(after.stamp != nil)
+                #expect(after.owner == after.replicas.first)
                 #expect(after.lastRead == (after.isOwnedHere ? .own : .peer))
                 let remaining = try #require(after.ttlLeftMilliseconds)
-                #expect(remaining > 0 && remaining <= 60_000)
+                #expect(remaining > 0)
+                #expect(remaining <= 60_000)
                 #expect(peers.map(\.id).contains(after.owner ?? ""))
                 let remote = try await caches[1].explain(id)
-                #expect(remote.owner == after.owner && remote.stamp == after.stamp)
+                #expect(remote.owner == after.owner)
+                #expect(remote.stamp == after.stamp)
             }
         }
     }
@@ -76,7 +84,8 @@ import PeerCacheTestTraits
             try await cache.expect(2, "row 2")
             try await cache.expect(2, "row 2")
             let found = try await cache.explain(2)
-            #expect(found.hasNearCopy && found.lastRead == .loaded)
+            #expect(found.hasNearCopy)
+            #expect(found.lastRead == .loaded)
             #expect(found.description.contains("in the local near cache, last read that missed the near cache: loaded"))
         }
     }
@@ -94,7 +103,8 @@ import PeerCacheTestTraits
                 var unansweredCount = 0
                 for id in 0..<30 {
                     let found = try await cache.explain(id)
-                    #expect(found.isHeld && found.answeredBy == peers[0].id)
+                    #expect(found.isHeld)
+                    #expect(found.answeredBy == peers[0].id)
                     if !found.isOwnedHere, found.description.contains("(unresponsive;") {
                         unansweredCount += 1
                     }
@@ -166,7 +176,8 @@ import PeerCacheTestTraits
         MembershipLog.write(.isolated, { MembershipView(me: me, members: members, version: 1, digest: 0) }, ClusterClock(), to: log.logger)
         #expect(log.lines.count == 1)
         #expect(log.lines[0].contains("10.0.0.2:7600 suspect, 10.0.0.3:7600 dead for 3"), "\(log.lines)")
-        #expect(!log.lines[0].contains("10.0.0.4") && !log.lines[0].contains("10.0.0.5"))
+        #expect(!log.lines[0].contains("10.0.0.4"))
+        #expect(!log.lines[0].contains("10.0.0.5"))
         #expect(!log.lines[0].contains("10.0.0.1"), "the peer at this address has restarted")
     }
 

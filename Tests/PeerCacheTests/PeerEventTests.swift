@@ -59,7 +59,9 @@ private final class EventRecorder: Sendable {
             Issue.record("no joined event: \(both[0])")
             return
         }
-        #expect(member.id == id && member.name == "second" && member.address.hasPrefix("127.0.0.1:"))
+        #expect(member.id == id)
+        #expect(member.name == "second")
+        #expect(member.address.hasPrefix("127.0.0.1:"))
     }
 
     @Test func slowSubscriberGetsASnapshotInsteadOfDroppedEvents() async {

@@ -10,10 +10,12 @@ import Testing
     @Test func presetsHaveTheDocumentedOptions() {
         let hour = Duration.seconds(3_600)
         var options = CacheOptions(ttl: hour, copies: 3, ackedBy: 2, nearFor: .zero, throwsIfUnreachable: true)
-        #expect(CacheOptions.cacheOnly(ttl: hour) == options && CacheOptions.cacheOnly().ttl == nil)
+        #expect(CacheOptions.cacheOnly(ttl: hour) == options)
+        #expect(CacheOptions.cacheOnly().ttl == nil)
         options.keysAreSecret = true
         #expect(CacheOptions.sessions(ttl: hour) == options)
-        #expect(CacheOptions.strict == CacheOptions(copies: 3, readFrom: 2, ackedBy: 2) && CacheOptions.strict(ttl: hour).ttl == hour)
+        #expect(CacheOptions.strict == CacheOptions(copies: 3, readFrom: 2, ackedBy: 2))
+        #expect(CacheOptions.strict(ttl: hour).ttl == hour)
     }
 
     @Test(arguments: [CacheOptions.cacheOnly(), .sessions(ttl: .seconds(3_600))])

@@ -53,7 +53,8 @@ import PeerCacheTestTraits
             }
         }
         #expect(read > 1000)
-        #expect(TierRecord([]) == nil && TierRecord(Array("not ours at all, but text of some length".utf8)) == nil)
+        #expect(TierRecord([]) == nil)
+        #expect(TierRecord(Array("not ours at all, but text of some length".utf8)) == nil)
     }
 
     @Test func keyNamesDoNotCollide() {

@@ -261,7 +261,8 @@ import PeerCacheTestTraits
         try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
             try await caches[0].expect(1, "loaded")
-            #expect(caches[0].untyped.backingStore == nil && store.reads == reads)
+            #expect(caches[0].untyped.backingStore == nil)
+            #expect(store.reads == reads)
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
             let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)
             let error = try await expectError(.invalidConfiguration) { _ = try await strict.get(1) }

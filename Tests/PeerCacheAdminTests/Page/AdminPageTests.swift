@@ -101,7 +101,8 @@ import PeerCacheTestTraits
         let findings = ClusterFixture.failing.status.findings
         #expect(findings.map(\.title) == ["Loads are failing in 2 caches", "web-3 died"])
         let detail = try #require(findings.first?.detail)
-        #expect(detail.contains("users, products") && detail.contains("“connection refused by 10.0.0.7:5432, try 0”"), "\(detail)")
+        #expect(detail.contains("users, products"), "\(detail)")
+        #expect(detail.contains("“connection refused by 10.0.0.7:5432, try 0”"), "\(detail)")
         #expect(detail.hasSuffix("Stale values can be served for another 58 min."), "\(detail)")
         var status = ClusterFixture.failing.status
         for index in status.members.indices {
@@ -115,7 +116,8 @@ import PeerCacheTestTraits
         var status = ClusterFixture.dead.status
         #expect(status.findings.first?.level == .moving)
         status.members[2].markDead(cause: .crashed, seconds: 200)
-        #expect(status.findings.first?.level == .wrong && status.findings.first?.title == "web-3 died")
+        #expect(status.findings.first?.level == .wrong)
+        #expect(status.findings.first?.title == "web-3 died")
     }
 
     @Test func unacknowledgedRemovalsAreAFinding() {
@@ -152,9 +154,11 @@ import PeerCacheTestTraits
         var status = ClusterFixture.nodes.status
         let finding = try #require(status.findings.first)
         let page = AdminPage(status, now: "")
-        #expect(status.findings.count == 1 && finding.remedy.hasSuffix("increase --memory."))
+        #expect(status.findings.count == 1)
+        #expect(finding.remedy.hasSuffix("increase --memory."))
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
-        #expect(page.overview.text.contains("7 evictions/s") && page.overview.text.contains("<td>7/s</td>"))
+        #expect(page.overview.text.contains("7 evictions/s"))
+        #expect(page.overview.text.contains("<td>7/s</td>"))
         #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
         // Evictions are no longer a problem once any peer has a loader for the cache, because that peer can reload the values.
         status.members[0].updateStatus { $0.caches[5].hasLoader = true }
@@ -172,14 +176,16 @@ import PeerCacheTestTraits
         let nodes = try page(.nodes)
         let services = try page(.three)
         for text in ["<th>Loads</th>", "Loader p99", "loads/s", "loaders: median", "<dt>Loads</dt>", "Loader calls", "<dt>Loaders</dt>"] {
-            #expect(!nodes.contains(text) && services.contains(text), "\(text)")
+            #expect(!nodes.contains(text), "\(text)")
+            #expect(services.contains(text), "\(text)")
         }
     }
 
     @Test func redisClientsAreShownPerPeer() throws {
         var status = ClusterFixture.nodes.status
         let text = try page(.nodes)
-        #expect(text.contains("33 connected, 450 commands/s") && text.contains("<dt>Redis clients</dt><dd>10 of 4096, 150 commands/s"))
+        #expect(text.contains("33 connected, 450 commands/s"))
+        #expect(text.contains("<dt>Redis clients</dt><dd>10 of 4096, 150 commands/s"))
         #expect(try !page(.three).contains("Redis clients"))
         status.observerRedisClients = .init(clients: 4096, clientsMax: 4096, refusedConnections: 3)
         #expect(status.findings.first?.detail == "The connection limit was reached on This proxy.")
@@ -220,8 +226,12 @@ import PeerCacheTestTraits
 
     @Test func namesAreEscaped() throws {
         let page = try page(.names)
-        #expect(!page.contains("<script") && !page.contains("<img") && !page.contains("<b>shop") && !page.contains("\u{202E}"))
-        #expect(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;") && page.contains("&lt;img src=x onerror=alert(1)&gt;"))
+        #expect(!page.contains("<script"))
+        #expect(!page.contains("<img"))
+        #expect(!page.contains("<b>shop"))
+        #expect(!page.contains("\u{202E}"))
+        #expect(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;"))
+        #expect(page.contains("&lt;img src=x onerror=alert(1)&gt;"))
     }
 
     @Test func peersAreListedInNameOrder() throws {
@@ -234,14 +244,16 @@ import PeerCacheTestTraits
         let status = ClusterFixture.deploy.status
         let page = AdminPage(status, now: "")
         #expect(page.peer(id: status.members[5].id)?.1.text.contains("is not responding") == true)
-        #expect(page.peer(id: "nobody") == nil && page.cache(name: "none") == nil)
+        #expect(page.peer(id: "nobody") == nil)
+        #expect(page.cache(name: "none") == nil)
     }
 
     @Test func replacedPeerIsNotReportedAsDead() {
         var status = ClusterFixture.dead.status
         #expect(status.unreplacedDead.count == 1)
         status.members[3].name = "web-3"
-        #expect(status.unreplacedDead.isEmpty && !status.findings.contains { $0.title.contains("died") })
+        #expect(status.unreplacedDead.isEmpty)
+        #expect(!status.findings.contains { $0.title.contains("died") })
     }
 
     @Test func peerThatLostMostMembersIsReportedAsIsolated() {
@@ -253,7 +265,8 @@ import PeerCacheTestTraits
         // The members have restarted twice, so the list also contains their earlier incarnations.
         status.members += status.members
         status.members += ClusterFixture.three.status.members[1...]
-        #expect(!status.mayBePartitioned && status.findings.allSatisfy { $0.level == .good })
+        #expect(!status.mayBePartitioned)
+        #expect(status.findings.allSatisfy { $0.level == .good })
     }
 
     @Test func numbersInNamesSortNumerically() throws {
@@ -286,7 +299,8 @@ import PeerCacheTestTraits
         for wrong in ["0xf", "+f", "zz", "é1"] {
             #expect(KeyLookupForm(format: .hexadecimal, key: wrong).bytes == nil)
         }
-        #expect(KeyLookupForm(format: .integer, key: "1.5").bytes == nil && KeyLookupForm(format: .uuid, key: "1").bytes == nil)
+        #expect(KeyLookupForm(format: .integer, key: "1.5").bytes == nil)
+        #expect(KeyLookupForm(format: .uuid, key: "1").bytes == nil)
     }
 
     @Test func numbersAreFormattedWithAtMostThreeDigits() {
@@ -310,7 +324,8 @@ import PeerCacheTestTraits
             keys.read(round % 4 == 0 ? [1] : Array("\(round)".utf8), .init(0))
         }
         let top = keys.top(3)
-        #expect(top.first?.key.bytes == [1] && top.count >= 1)
+        #expect(top.first?.key.bytes == [1])
+        #expect(top.count >= 1)
         #expect((0.15...0.35).contains(top.first?.share ?? 0))
     }
 

@@ -45,12 +45,13 @@ import PeerCacheTestTraits
             }
             for path in ["/", "/metrics", "/key", "/peers/1", "/nothing"] {
                 let response = try await RawRequest.get(port, path)
-                #expect(
-                    response.hasPrefix("HTTP/1.1 401") && response.contains("WWW-Authenticate: Basic") && !response.contains("peercache_")
-                )
+                #expect(response.hasPrefix("HTTP/1.1 401"))
+                #expect(response.contains("WWW-Authenticate: Basic"))
+                #expect(!response.contains("peercache_"))
             }
             let response = try await RawRequest.get(port, "/metrics", headers: "Authorization: Bearer a-token-of-the-tests\r\n")
-            #expect(response.hasPrefix("HTTP/1.1 200") && response.contains("peercache_ready"))
+            #expect(response.hasPrefix("HTTP/1.1 200"))
+            #expect(response.contains("peercache_ready"))
         }
     }
 
@@ -102,12 +103,16 @@ import PeerCacheTestTraits
             )
             #expect(pages[5].contains("<dd>cached</dd>"))
             for (index, page) in pages.enumerated() {
-                #expect(page.hasPrefix("HTTP/1.1 200") && !page.contains("the value itself"))
+                #expect(page.hasPrefix("HTTP/1.1 200"))
+                #expect(!page.contains("the value itself"))
                 if index == 2 {
                     continue
                 }
-                #expect(page.contains("&lt;script&gt;alert(1)") && !page.contains("<script") && !page.contains("<img"), "page \(index)")
-                #expect(page.contains("Content-Security-Policy: default-src 'none'; style-src 'nonce-") && page.contains("no-store"))
+                #expect(page.contains("&lt;script&gt;alert(1)"), "page \(index)")
+                #expect(!page.contains("<script"), "page \(index)")
+                #expect(!page.contains("<img"), "page \(index)")
+                #expect(page.contains("Content-Security-Policy: default-src 'none'; style-src 'nonce-"))
+                #expect(page.contains("no-store"))
             }
             #expect(pages[0].contains("Most read keys"))
         }
@@ -133,10 +138,13 @@ import PeerCacheTestTraits
                 port,
                 "POST /key HTTP/1.1\r\nHost: localhost\r\nContent-Length: \(form.utf8.count)\r\n\r\n\(form)"
             )
-            #expect(found.contains("<dd>cached</dd>") && !found.contains(secret))
+            #expect(found.contains("<dd>cached</dd>"))
+            #expect(!found.contains(secret))
             for path in ["/", "/caches/sessions", "/peers/\(peers[0].id)", "/metrics"] {
                 let page = try await RawRequest.get(port, path)
-                #expect(page.hasPrefix("HTTP/1.1 200") && page.contains("sessions") && !page.contains(secret), "\(path)")
+                #expect(page.hasPrefix("HTTP/1.1 200"), "\(path)")
+                #expect(page.contains("sessions"), "\(path)")
+                #expect(!page.contains(secret), "\(path)")
             }
         }
     }
@@ -239,7 +247,8 @@ import PeerCacheTestTraits
             port = taken
             let second = try CachePeer(configuration: testConfiguration { $0.admin = .init(port: taken) })
             let error = try await expectError(.addressUnavailable) { try await second.run() }
-            #expect(error?.message.contains("admin") == true && error?.message.contains("\(taken)") == true)
+            #expect(error?.message.contains("admin") == true)
+            #expect(error?.message.contains("\(taken)") == true)
         }
         try await withRunningPeer(testConfiguration { $0.admin = .init(port: port) }) { peer in
             #expect(peer.adminAddress == "127.0.0.1:\(port)")

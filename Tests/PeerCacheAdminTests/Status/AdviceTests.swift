@@ -19,7 +19,8 @@ import PeerCacheTestTraits
     private func expect(_ advice: AdviceKind, _ words: String, _ status: ClusterStatus) {
         var status = status
         let findings = status.findings.filter { $0.advice != nil }
-        #expect(findings.map(\.advice) == [advice] && findings.first?.remedy.contains(words) == true, "\(findings)")
+        #expect(findings.map(\.advice) == [advice], "\(findings)")
+        #expect(findings.first?.remedy.contains(words) == true, "\(findings)")
         status.silenced = [advice]
         #expect(status.findings.map(\.level) == [.good])
     }

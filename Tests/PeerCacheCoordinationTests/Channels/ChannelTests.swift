@@ -95,7 +95,8 @@ extension ChannelSubscription {
             await rooms.publish(String(repeating: "x", count: 128 << 10), to: "a")
         }
         let events = await subscription.events()
-        #expect(events.count == 33 && events.first == .missed)
+        #expect(events.count == 33)
+        #expect(events.first == .missed)
     }
 
     @Test func oversizedAndUndecodableMessagesAreMissedOnlyByTheirTopic() async throws {

@@ -17,7 +17,8 @@ import Testing
         #expect(try await peer.claim("another report", for: .hours(24)))
         clock.advance(by: .seconds(1))
         #expect(try #require(try await peer.claimWithToken("report", for: .hours(24))) > first)
-        #expect(peer.metric("claims_total", "granted") == 3 && peer.metric("claims_total", "refused") == 1)
+        #expect(peer.metric("claims_total", "granted") == 3)
+        #expect(peer.metric("claims_total", "refused") == 1)
     }
 
     @Test func undecodableRecordIsCountedAndReplaced() async throws {

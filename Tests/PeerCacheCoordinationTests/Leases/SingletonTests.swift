@@ -94,11 +94,14 @@ private func name(ownedBy peer: CachePeer) throws -> String {
         try await job.run(on: [peer]) { _ in
             clock.advance(by: .hours(48))
             try await ClusterClock.sleep(for: .seconds(20))
-            #expect(job.runs.count == 1 && job.running.first?.lease.isHeld == true)
+            #expect(job.runs.count == 1)
+            #expect(job.running.first?.lease.isHeld == true)
             #expect(peer.metric("singleton_running", "job") == 1)
         }
-        #expect(job.running.isEmpty && !job.runs[0].lease.isHeld)
-        #expect(peer.metric("singleton_running", "job") == 0 && peer.metric("singleton_starts_total", "job") == 1)
+        #expect(job.running.isEmpty)
+        #expect(!job.runs[0].lease.isHeld)
+        #expect(peer.metric("singleton_running", "job") == 0)
+        #expect(peer.metric("singleton_starts_total", "job") == 1)
     }
 
     @Test func manualClockSkipsTheWaitOnlyAfterTheHolderIsGone() async throws {
@@ -179,7 +182,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                     #expect(holder.metric("singleton_leases_lost_total", "job") == 1)
                     try await cluster.resume(holder)
                     try await ClusterClock.sleep(for: .seconds(15))
-                    #expect(job.runs.count == 2 && job.running.count == 1)
+                    #expect(job.runs.count == 2)
+                    #expect(job.running.count == 1)
                 }
             }
         }
@@ -308,7 +312,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                     try await cluster.pause(owner)
                 }
                 try await ClusterClock.sleep(for: .seconds(25))
-                #expect(job.runs.count == 1 && job.running.count == 1)
+                #expect(job.runs.count == 1)
+                #expect(job.running.count == 1)
             }
         }
     }
@@ -321,7 +326,8 @@ private func name(ownedBy peer: CachePeer) throws -> String {
                     try await ClusterClock.sleep(for: .milliseconds(1300))
                     try await holder.leaseCache("peercache.singletons").remove("job")
                 }
-                #expect(job.runs.count == 1 && job.running.count == 1)
+                #expect(job.runs.count == 1)
+                #expect(job.running.count == 1)
             }
         }
     }

@@ -155,7 +155,8 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             try await cluster.pause(peers[2])
             let first = await limiter.take(key)
             let start = ClusterClock.monotonicNanoseconds
-            #expect(first.isLocal && first.remaining == 2)
+            #expect(first.isLocal)
+            #expect(first.remaining == 2)
             #expect(await limiter.allowed(key, of: 10) == 2)
             #expect(elapsed(since: start) == .zero)
             #expect(peers[0].metric("rate_limit_local_total", "logins") == 3)
@@ -206,7 +207,8 @@ private func compete(_ limiters: [RateLimiter<String>], for key: String, each co
             }
             for peer in peers {
                 let usage = try #require(peer.snapshot().caches["peercache.limit.logins"])
-                #expect(usage.bytes <= 1 << 20 && (5000..<20_000).contains(usage.entries))
+                #expect(usage.bytes <= 1 << 20)
+                #expect((5000..<20_000).contains(usage.entries))
             }
             let local = try #require(peers[0].engine.plugins.first { RateLimitServer(callers: peers[0].engine.callers) }.limiters["logins"])
             #expect(local.keyCount <= 2 * LocalCounts.generationSize)

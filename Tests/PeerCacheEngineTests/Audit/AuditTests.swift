@@ -72,7 +72,8 @@ import PeerCacheTestTraits
             }
             let finding = try #require(ClusterStatus(cluster: "test", me: "", members: members).findings.first)
             #expect(finding.title == "products had stale values")
-            #expect(finding.detail.contains("2 of \(totals(cluster.peers).audits) checked values") && finding.detail.hasSuffix("4 min."))
+            #expect(finding.detail.contains("2 of \(totals(cluster.peers).audits) checked values"))
+            #expect(finding.detail.hasSuffix("4 min."))
             let later = cluster.peers[0].cluster.milliseconds + 3_600_000
             #expect(cluster.peers.allSatisfy { cache($0).untyped.auditor?.summary(now: later).stale == 0 })
         }
@@ -113,7 +114,8 @@ import PeerCacheTestTraits
         #expect(error?.values == ["products: (secret)"])
         try await eventually("the absence is reported") { totals([peer]).stale == 1 }
         try await products.expect(4711, "new")
-        #expect(log.lines.contains { $0.contains("(secret)") } && !log.lines.contains { $0.contains("4711") })
+        #expect(log.lines.contains { $0.contains("(secret)") })
+        #expect(!log.lines.contains { $0.contains("4711") })
     }
 
     @Test func auditsAreOffByDefaultAndBoundedOtherwise() async throws {
@@ -136,7 +138,8 @@ import PeerCacheTestTraits
         try await products.set(1, "unread")
         try await products.expect(2, "old")
         try await ClusterClock.sleep(for: .seconds(5))
-        #expect(totals([peer]).audits > 0 && totals([peer]).stale == 0)
+        #expect(totals([peer]).audits > 0)
+        #expect(totals([peer]).stale == 0)
     }
 
     @Test func invalidationWithinTheGracePeriodIsNotReported() async throws {
@@ -166,7 +169,8 @@ import PeerCacheTestTraits
             source.answers(behavior)
             try await products.expect(1, "old")
             try await ClusterClock.sleep(for: .seconds(3))
-            #expect(source.loads > loads && (totals([peer]).audits > audits) == isCompared)
+            #expect(source.loads > loads)
+            #expect((totals([peer]).audits > audits) == isCompared)
         }
         #expect(totals([peer]).stale == 0)
     }
@@ -258,7 +262,8 @@ import PeerCacheTestTraits
             try await ClusterClock.sleep(for: .milliseconds(1_300))
             await #expect(throws: Never.self) { try await peer.checkCachedValues() }
         }
-        #expect(totals([peer]).audits > 0 && totals([peer]).stale == 0)
+        #expect(totals([peer]).audits > 0)
+        #expect(totals([peer]).stale == 0)
     }
 
     @Test func observerReportsThatItCannotAudit() async throws {
@@ -288,7 +293,8 @@ import PeerCacheTestTraits
                 rows.set(key, "new")
             }
             let error = await #expect(throws: StaleValuesError.self) { try await cluster.checkCachedValues() }
-            #expect(error?.values == (10..<40).map { "products: \($0)" } && error?.description.contains("and 10 more") == true)
+            #expect(error?.values == (10..<40).map { "products: \($0)" })
+            #expect(error?.description.contains("and 10 more") == true)
             await products.invalidate(Array(10..<40))
             #expect(try await cluster.checkCachedValues() == 70)
         }
@@ -357,7 +363,8 @@ import PeerCacheTestTraits
                 }
             }
             try await ClusterClock.sleep(for: .seconds(6))
-            #expect(totals(peers).audits >= 100_000 && totals(peers).stale == 0, "PEERCACHE_SEED=\(seed): \(totals(peers))")
+            #expect(totals(peers).audits >= 100_000, "PEERCACHE_SEED=\(seed): \(totals(peers))")
+            #expect(totals(peers).stale == 0, "PEERCACHE_SEED=\(seed): \(totals(peers))")
             #expect(raced.withLock { $0 } > 300)
         }
     }

@@ -65,7 +65,8 @@ import PeerCacheTestTraits
             let cache = peers[0].cache("c", key: Int.self, value: String.self, options: options) { $0 == 1 ? "v" : nil }
             let values = [try await cache.get(1), try await cache.get(2)]
             let keys = try await all(cache)
-            #expect(values == ["v", nil] && keys == [1])
+            #expect(values == ["v", nil])
+            #expect(keys == [1])
         }
     }
 

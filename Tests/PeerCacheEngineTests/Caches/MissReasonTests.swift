@@ -23,7 +23,8 @@ import PeerCacheTestTraits
             _ = try await cache.get(key)
         }
         let counted = cache.untyped.counters.value(reason.wire.counter) - before
-        #expect(counted == cache.untyped.counters.misses - misses && counted > 0, "\(reason)", sourceLocation: sourceLocation)
+        #expect(counted == cache.untyped.counters.misses - misses, "\(reason)", sourceLocation: sourceLocation)
+        #expect(counted > 0, "\(reason)", sourceLocation: sourceLocation)
     }
 
     @Test func eachReasonIsCountedAndExplained() async throws {
@@ -39,7 +40,9 @@ import PeerCacheTestTraits
         clock.advance(by: .seconds(12))
         try await expect(.expired, of: cache, keys: 100..<120)
         let expired = try #require(try await cache.explain(100).lastEvent)
-        #expect(expired.loss == .expired && expired.peer == peer.id && (expired.millisecondsAgo ?? -1) <= 2_200)
+        #expect(expired.loss == .expired)
+        #expect(expired.peer == peer.id)
+        #expect((expired.millisecondsAgo ?? -1) <= 2_200)
 
         for key in 200..<220 {
             try await cache.set(key, "x")
@@ -115,7 +118,8 @@ import PeerCacheTestTraits
                 #expect(try await loaded[0].get(key) == "\(key)")
             }
             #expect(plain[0].untyped.counters.value(.missedNeverHeld) == 50)
-            #expect(bare[0].untyped.counters.misses == 50 && bare[0].untyped.counters.value(.missedLost) == 0)
+            #expect(bare[0].untyped.counters.misses == 50)
+            #expect(bare[0].untyped.counters.value(.missedLost) == 0)
             #expect(loaded[0].untyped.counters.value(.missedLost) == 0)
         }
     }
@@ -135,7 +139,8 @@ import PeerCacheTestTraits
             for key in 0..<100 {
                 #expect(try await caches[0].getOrLoad(key) { nil } == nil)
             }
-            #expect(caches[0].untyped.counters.value(.missedRemoved) == 100 && caches[0].untyped.counters.misses == 100)
+            #expect(caches[0].untyped.counters.value(.missedRemoved) == 100)
+            #expect(caches[0].untyped.counters.misses == 100)
             var lost: [Int] = []
             for key in 100..<200 where try await caches[0].explain(key).owner == cluster.peers[2].id {
                 lost.append(key)

@@ -23,7 +23,8 @@ import PeerCacheTestTraits
             }
             for cache in caches {
                 let found = try await cache.getMany(Self.keys)
-                #expect(found.count == Self.keys.count && found.allSatisfy { $0.value == "v\($0.key)" })
+                #expect(found.count == Self.keys.count)
+                #expect(found.allSatisfy { $0.value == "v\($0.key)" })
             }
             cluster.clock.advance(by: .seconds(601))
             #expect(try await caches[1].getMany(Self.keys).isEmpty)

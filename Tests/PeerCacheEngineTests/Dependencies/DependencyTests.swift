@@ -216,7 +216,8 @@ import PeerCacheTestTraits
             try await cluster.settle()
             #expect(try await caches[0].getMany(Self.keys).count == Self.keys.count)
             let calls = builds.queries
-            #expect(try await caches[1].getMany(Self.keys).count == Self.keys.count && builds.queries == calls)
+            #expect(try await caches[1].getMany(Self.keys).count == Self.keys.count)
+            #expect(builds.queries == calls)
             rows.set(5, "new")
             await shops[2].products.invalidate(5)
             try await expect(caches, 5, "new")
@@ -687,7 +688,8 @@ import PeerCacheTestTraits
                 for (key, list) in zip(keys, own) {
                     group.addTask {
                         let built = try await lists[0].getOrLoad(list) { try await shops[0].products.get(key) }
-                        #expect(built == "old" && lists[0].peek(list) == nil)
+                        #expect(built == "old")
+                        #expect(lists[0].peek(list) == nil)
                     }
                 }
                 try await group.waitForAll()
@@ -723,7 +725,8 @@ import PeerCacheTestTraits
             #expect(peer.engine.store.tagLog.version == version)
             await shops[0].products.invalidate(Array(0..<64))
             let records = peer.engine.store.tagLog.records(since: 0)[shops[0].pages.untyped.index] ?? []
-            #expect(records.count == 65 && Set(records.map(\.clock)).count < 8)
+            #expect(records.count == 65)
+            #expect(Set(records.map(\.clock)).count < 8)
         }
     }
 

@@ -90,7 +90,8 @@ import PeerCacheTestTraits
             for key in 0..<1_000 {
                 invalidations.enqueue(.key(OwnedKey(untyped.key(key.keyBytes), of: untyped)))
             }
-            #expect(invalidations.pendingCount < 100 && invalidations.covers(untyped.key(1.keyBytes), of: untyped))
+            #expect(invalidations.pendingCount < 100)
+            #expect(invalidations.covers(untyped.key(1.keyBytes), of: untyped))
             #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }

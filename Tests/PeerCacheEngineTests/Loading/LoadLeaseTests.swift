@@ -85,7 +85,8 @@ import PeerCacheTestTraits
                 }
             }
         }
-        #expect(loads.withLock { $0.old } == keys.count && loads.withLock { $0.new } == keys.count)
+        #expect(loads.withLock { $0.old } == keys.count)
+        #expect(loads.withLock { $0.new } == keys.count)
     }
 
     /// A read misses, and the key moves to a new owner before the load starts. The former owner must redirect the read. It must not report
@@ -165,7 +166,9 @@ import PeerCacheTestTraits
                     try await cache.expect(id, "load \(before + 2) of \(id)")
                 }
                 let again = try await caches[0].explain(id)
-                #expect(stored.isHeld && again.isHeld && again.stamp != stored.stamp)
+                #expect(stored.isHeld)
+                #expect(again.isHeld)
+                #expect(again.stamp != stored.stamp)
             }
         }
     }

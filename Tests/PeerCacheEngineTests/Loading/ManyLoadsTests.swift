@@ -45,7 +45,8 @@ import PeerCacheTestTraits
         try await withCluster(of: 3) { peers in
             let (caches, gauges) = caches(peers) { _ in try await ClusterClock.sleep(for: .milliseconds(1)) }
             let found = try await caches[0].getMany(0..<9000)
-            #expect(found.count == 9000 && found.allSatisfy { $0.key == $0.value })
+            #expect(found.count == 9000)
+            #expect(found.allSatisfy { $0.key == $0.value })
             #expect(gauges.allSatisfy { 1...64 ~= $0.peak }, "\(gauges.map(\.peak)) at a time")
             #expect(gauges.reduce(0) { $0 + $1.total } == 9000)
         }

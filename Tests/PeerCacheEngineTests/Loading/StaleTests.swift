@@ -39,7 +39,8 @@ import PeerCacheTestTraits
             // The backoff lasts one second, so a slow machine may see more than one load.
             #expect(fixture.source.loads - before <= 3, "loads back off after a failure")
             let many = try await fixture.caches[0].getMany(1..<10)
-            #expect(many.count == 9 && many.allSatisfy { $0.value == "old" })
+            #expect(many.count == 9)
+            #expect(many.allSatisfy { $0.value == "old" })
             #expect(fixture.caches.reduce(0) { $0 + $1.untyped.counters.value(.expiredHits) } >= 9)
             fixture.storeOnAllPeers("older still", 20, secondsAgo: 121)
             await fixture.expectFailure(20)

@@ -89,6 +89,7 @@ import PeerCacheTestTraits
 
     @Test(arguments: [-0.1, 1, .nan, .infinity]) func outOfRangeJitterIsRejected(jitter: Double) async throws {
         let error = #expect(throws: PeerCacheError.self) { try CacheOptions(ttlJitter: jitter).validate(cache: "c") }
-        #expect(error?.code == .invalidConfiguration && error?.message.contains("ttlJitter") == true)
+        #expect(error?.code == .invalidConfiguration)
+        #expect(error?.message.contains("ttlJitter") == true)
     }
 }

@@ -27,7 +27,9 @@ import Testing
             data: Data(count: 50_000)
         )
         #expect((90_000...96_000).contains(heapBytes(page)), "1,000 + 10,000 + 32,000 + 50,000 bytes, plus headers")
-        #expect(heapBytes("short") == 0 && heapBytes([Int]()) == 0 && heapBytes(0..<Int.max) == 0)
+        #expect(heapBytes("short") == 0)
+        #expect(heapBytes([Int]()) == 0)
+        #expect(heapBytes(0..<Int.max) == 0)
     }
 
     @Test func estimateStopsAtItsBudgetAndAtClassInstances() {
@@ -39,7 +41,8 @@ import Testing
             let text = String(repeating: "x", count: 10_000)
         }
         let list = (0..<1000).reduce(List.end) { list, _ in .node(String(repeating: "x", count: 60), list) }
-        #expect((1000...25_600).contains(heapBytes(list)) && heapBytes(Object()) < 100)
+        #expect((1000...25_600).contains(heapBytes(list)))
+        #expect(heapBytes(Object()) < 100)
     }
 
     /// Each number takes two bytes as JSON, and eight bytes in memory.

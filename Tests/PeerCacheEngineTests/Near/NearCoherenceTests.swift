@@ -56,7 +56,8 @@ private final class Number: Sendable {
             try await caches[1].expect(key, "old")
             try await caches[0].set(key, "new")
             try await eventually("the near-cache entry is invalidated") { try await caches[1].get(key) == "new" }
-            #expect(peers[0].snapshot().invalidationsSent == 1 && peers[1].snapshot().invalidationsReceived == 1)
+            #expect(peers[0].snapshot().invalidationsSent == 1)
+            #expect(peers[1].snapshot().invalidationsReceived == 1)
             #expect(peers[2].snapshot().invalidationsReceived == 0)
             // Also cover a removal by a third peer, and a write by the reader itself.
             try await caches[2].remove(key)
@@ -113,7 +114,8 @@ private final class Number: Sendable {
                 wire.key = key.bytes  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: untyped, callers: peers[0].engine.callers)
                 let isAnswered = request.respondWithStoredValue(usesNear: true) { write(2) }
-                #expect(isAnswered && peers[0].snapshot().invalidationsSent == 1)
+                #expect(isAnswered)
+                #expect(peers[0].snapshot().invalidationsSent == 1)
             }
         }
     }
@@ -171,7 +173,8 @@ private final class Number: Sendable {
                     try await thirdCache.set(key, "new")
                     try await eventually("key \(key)") { try await caches[0].get(key) == "new" }
                 }
-                #expect(moved > 50 && cached > 100, "\(moved) keys changed owner; \(cached) of the others stayed in the near cache")
+                #expect(moved > 50, "\(moved) keys changed owner; \(cached) of the others stayed in the near cache")
+                #expect(cached > 100, "\(moved) keys changed owner; \(cached) of the others stayed in the near cache")
             }
         }
     }
@@ -190,7 +193,8 @@ private final class Number: Sendable {
             }
             try await eventually("near-cache entries are invalidated") { peers[1].snapshot().invalidationsReceived > 100 }
             let cached = keys.filter { caches[1].peek($0) != nil }.count
-            #expect(cached > 500 && cached <= 1024, "\(cached) of \(keys.count)")
+            #expect(cached > 500, "\(cached) of \(keys.count)")
+            #expect(cached <= 1024, "\(cached) of \(keys.count)")
             #expect(peers[0].snapshot().sharersDisplaced > 100)
             for key in keys {
                 try await caches[0].set(key, "new")
@@ -220,7 +224,8 @@ private final class Number: Sendable {
     }
 
     @Test func strictCachesDisableNearCacheByDefault() {
-        #expect(CacheOptions().effectiveNearFor == .seconds(1) && CacheOptions(copies: 3, ackedBy: 2).effectiveNearFor == .seconds(1))
+        #expect(CacheOptions().effectiveNearFor == .seconds(1))
+        #expect(CacheOptions(copies: 3, ackedBy: 2).effectiveNearFor == .seconds(1))
         #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2).effectiveNearFor == .zero)
         #expect(CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, nearFor: .seconds(2)).effectiveNearFor == .seconds(2))
     }
@@ -306,10 +311,13 @@ private final class Number: Sendable {
     @Test func sequenceGapInvalidatesAllEntriesFromOwner() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 6)
-            #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == "v" && peer.snapshot().invalidationGaps == 0)
+            #expect(cache.peek(keys.0) == nil)
+            #expect(cache.peek(keys.1) == "v")
+            #expect(peer.snapshot().invalidationGaps == 0)
             // Invalidation 7 is lost.
             try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Self.stamp), number: 8)
-            #expect(cache.peek(keys.1) == nil && peer.snapshot().invalidationGaps == 1)
+            #expect(cache.peek(keys.1) == nil)
+            #expect(peer.snapshot().invalidationGaps == 1)
             number.value = 8
             try await cache.expect(keys.1, "v")
             #expect(cache.peek(keys.1) == "v")
@@ -317,11 +325,14 @@ private final class Number: Sendable {
             // response.
             number.value = 9
             try await cache.expect(keys.0, "v")
-            #expect(cache.peek(keys.1) == nil && cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
+            #expect(cache.peek(keys.1) == nil)
+            #expect(cache.peek(keys.0) == nil)
+            #expect(peer.snapshot().invalidationGaps == 2)
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.0) == "v")
             try await sendInvalidation(peer, owner, .everything, number: 10)
-            #expect(cache.peek(keys.0) == nil && peer.snapshot().invalidationGaps == 2)
+            #expect(cache.peek(keys.0) == nil)
+            #expect(peer.snapshot().invalidationGaps == 2)
         }
     }
 
@@ -337,7 +348,8 @@ private final class Number: Sendable {
     @Test func futureStampDoesNotRaiseWatermark() async throws {
         try await withScriptedOwner { peer, cache, owner, number, keys in
             try await sendInvalidation(peer, owner, .key(hash: Self.hash(keys.0), below: Stamp(clock: .max, origin: 1)), number: 6)
-            #expect(cache.peek(keys.0) == nil && cache.peek(keys.1) == nil)
+            #expect(cache.peek(keys.0) == nil)
+            #expect(cache.peek(keys.1) == nil)
             try await cache.expect(keys.0, "v")
             #expect(cache.peek(keys.0) == "v")
         }

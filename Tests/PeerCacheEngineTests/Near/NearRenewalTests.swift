@@ -75,7 +75,8 @@ import Testing
             try await ClusterClock.sleep(for: .milliseconds(NearLease.creditMax))
             let before = renewals
             try await ClusterClock.sleep(for: .seconds(3))
-            #expect(renewals == before && caches[0].nearValue(key) == nil)
+            #expect(renewals == before)
+            #expect(caches[0].nearValue(key) == nil)
             // That read has started the renewals again.
             try await ClusterClock.sleep(for: .milliseconds(200))
             #expect(caches[0].nearValue(key) == "value")
@@ -144,7 +145,8 @@ import Testing
             let tags = try #require(caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))).tags.tags
             caches[2].untyped.removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: peers[2].cluster.now.clock) })
             _ = try await (first, second)
-            #expect(caches[1].peek(key) == nil && caches[0].nearValue(key) == nil)
+            #expect(caches[1].peek(key) == nil)
+            #expect(caches[0].nearValue(key) == nil)
         }
     }
 
@@ -228,7 +230,8 @@ import Testing
             try await cluster.stop(third)
             let moved = SlotSet(Slot.all.filter { before.owner(of: $0) == owner && during.owner(of: $0) != owner })
             let lost = coherence.confirmation(for: peers[0].cluster.me, after: position).lostSlots
-            #expect(moved.count > 1000 && moved.subtracting(lost).isEmpty)
+            #expect(moved.count > 1000)
+            #expect(moved.subtracting(lost).isEmpty)
         }
     }
 
@@ -263,7 +266,8 @@ import Testing
             try await cluster.pause(peers[0])
             try await caches[1].set(key, "new")
             try await ClusterClock.sleep(for: .seconds(1))
-            #expect(caches[0].value(of: found, hashed, token: token) == "old" && caches[0].nearValue(key) == nil)
+            #expect(caches[0].value(of: found, hashed, token: token) == "old")
+            #expect(caches[0].nearValue(key) == nil)
             try await cluster.resume(peers[0])
         }
     }
@@ -324,7 +328,8 @@ import Testing
             func isStored(_ key: Int) -> [Bool] {
                 caches.map { $0.untyped.key(key.keyBytes).withView($0.untyped.storedInfo) != nil }
             }
-            #expect(isStored(hot) == [true, true, true] && isStored(cold) == [false, false, false])
+            #expect(isStored(hot) == [true, true, true])
+            #expect(isStored(cold) == [false, false, false])
         }
     }
 
@@ -359,7 +364,8 @@ import Testing
                 }
             }
             let hottest = try #require(peers[0].engine.hotKeys.top(1).first)
-            #expect(hottest.key.bytes == 7.keyBytes && (0.25...0.55).contains(hottest.share), "\(hottest.share)")
+            #expect(hottest.key.bytes == 7.keyBytes, "\(hottest.share)")
+            #expect((0.25...0.55).contains(hottest.share), "\(hottest.share)")
         }
     }
 

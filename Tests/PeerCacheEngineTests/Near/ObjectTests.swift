@@ -60,7 +60,8 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let first = try await caches[0].get(key)
                 let second = try await caches[0].get(key)
-                #expect(first != nil && first === second)
+                #expect(first != nil)
+                #expect(first === second)
             }
         }
     }
@@ -91,6 +92,7 @@ import PeerCacheTestTraits
         _ = peer.cache("shared", key: Int.self, value: Row.self, options: .init(sharesObjects: true))
         _ = peer.cache("texts", key: Int.self, value: [String?].self)
         let lines = log.lines.filter { $0.contains("sharesObjects") }
-        #expect(lines.count == 1 && lines[0].contains("rows"), "\(lines)")
+        try #require(lines.count == 1, "\(lines)")
+        #expect(lines[0].contains("rows"), "\(lines)")
     }
 }

@@ -80,14 +80,17 @@ import PeerCacheTestTraits
 
     @Test func keysOmittedFromResponseAreRequestedIndividually() async throws {
         let nothing = try await readFourKeys([])
-        #expect(nothing.values == [9, 9, 9, 9] && nothing.singleReads == 4)
+        #expect(nothing.values == [9, 9, 9, 9])
+        #expect(nothing.singleReads == 4)
         let some = try await readFourKeys(item(2, [1]) + absent(0))
-        #expect(some.values == [1, 9, 9] && some.singleReads == 2)
+        #expect(some.values == [1, 9, 9])
+        #expect(some.singleReads == 2)
     }
 
     @Test func outOfRangeAndTruncatedItemsAreIgnored() async throws {
         let odd = try await readFourKeys(item(4, [7]) + item(65_535, [7]) + item(1, [1]) + item(1, [2]) + item(3, [7, 7]).dropLast())
-        #expect(odd.values == [2, 9, 9, 9] && odd.singleReads == 3)
+        #expect(odd.values == [2, 9, 9, 9])
+        #expect(odd.singleReads == 3)
     }
 
     /// Retrying each key individually would add to the owner's load.
@@ -135,7 +138,8 @@ import PeerCacheTestTraits
                 $0.cache("many", key: Int.self, value: Int.self, codec: .json, options: .init(loadTimeout: .seconds(60)), loader: loader)
             }
             let found = try await caches[0].getMany(keys)
-            #expect(found.count == keys.count && found.allSatisfy { $0.key == $0.value })
+            #expect(found.count == keys.count)
+            #expect(found.allSatisfy { $0.key == $0.value })
         }
     }
 }

@@ -126,7 +126,8 @@ import PeerCacheTestTraits
             let first = try #require(requests.withLock { $0.first })
             let later = requests.withLock { $0.dropFirst() }
             #expect(first.fence == .zero)
-            #expect(!later.isEmpty && later.allSatisfy { $0.fence >= first.begun })
+            #expect(!later.isEmpty)
+            #expect(later.allSatisfy { $0.fence >= first.begun })
         }
     }
 

@@ -81,7 +81,8 @@ import PeerCacheTestTraits
             }
             for await event in duplicates.events {
                 guard case .duplicateIdentity(let old, let new) = event else { continue }
-                #expect(old == Self.id.description && new == second.id)
+                #expect(old == Self.id.description)
+                #expect(new == second.id)
                 break
             }
         }

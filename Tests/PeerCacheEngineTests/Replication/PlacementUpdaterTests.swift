@@ -22,7 +22,8 @@ import PeerCacheTestTraits
         let now = Instant(nanoseconds: 0, hlc: peer.cluster.clock.reading())
         machine.handle(.connection(GossipMachine.inbound(1), .established(other)), now: now, into: &effects)
         let newer = machine.snapshot()
-        #expect(older.version < newer.version && newer.placed.count == 2)
+        #expect(older.version < newer.version)
+        #expect(newer.placed.count == 2)
         #expect(updater.update(view: newer))
         for view in [older, newer] {
             #expect(!updater.update(view: view))

@@ -53,7 +53,8 @@ private let requestedFrames = ProcessInfo.processInfo.environment["PEERCACHE_HOS
                 }
             }
             print("hostile frames: \(totals), resident at the start \(resident ?? 0), at the end \(residentBytes() ?? 0)")
-            #expect(totals.hung == 0 && totals.refused == 0, "PEERCACHE_SEED=\(seed)")
+            #expect(totals.hung == 0, "PEERCACHE_SEED=\(seed)")
+            #expect(totals.refused == 0, "PEERCACHE_SEED=\(seed)")
             #expect(totals.frames >= frames / 10 * 9)
             if let resident, let now = residentBytes() {
                 #expect(now - resident < Self.residentGrowthMax, "from \(resident) to \(now) bytes, PEERCACHE_SEED=\(seed)")

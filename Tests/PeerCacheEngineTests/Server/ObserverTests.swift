@@ -91,7 +91,8 @@ import PeerCacheTestTraits
                 }
                 try await own.remove(7)
                 try await caches[0].expect(7, nil)
-                #expect(observer.snapshot().entries == 0 && observer.address == nil)
+                #expect(observer.snapshot().entries == 0)
+                #expect(observer.address == nil)
 
                 let late = try CachePeer(configuration: testConfiguration(seeds: [try #require(peers[0].address)]))
                 try await run(late) {
@@ -182,7 +183,8 @@ import PeerCacheTestTraits
             }
             let allowed: [OwnedMessage] = [.gossip(.digest(TableDigest(low: 0, high: 0, cutoff: 0))), .gossip(.fetch([victim]))]
             #expect(try await sendAsObserver(allowed + [.request(request(.readClock, id: 9))], port: port) == .answered(.ok))
-            #expect(peers[0].snapshot().members.allSatisfy { $0.status == "alive" } && peers[0].snapshot().memberCount == 2)
+            #expect(peers[0].snapshot().members.allSatisfy { $0.status == "alive" })
+            #expect(peers[0].snapshot().memberCount == 2)
         }
     }
 

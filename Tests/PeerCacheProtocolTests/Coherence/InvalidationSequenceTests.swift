@@ -5,26 +5,35 @@ import PeerCacheTestTraits
 @Suite(.parallel) struct InvalidationSequenceTests {
     @Test func gapIsDetectedByNextInvalidationOrResponse() {
         var sequence = InvalidationSequence()
-        #expect(
-            sequence.recordResponse(10) && sequence.recordInvalidation(11) && sequence.recordResponse(11) && sequence.recordInvalidation(12)
-        )
-        #expect(!sequence.recordInvalidation(14) && sequence.recordInvalidation(15))
-        #expect(!sequence.recordResponse(17) && sequence.recordResponse(17) && sequence.recordInvalidation(18))
+        #expect(sequence.recordResponse(10) == true)
+        #expect(sequence.recordInvalidation(11) == true)
+        #expect(sequence.recordResponse(11) == true)
+        #expect(sequence.recordInvalidation(12) == true)
+        #expect(sequence.recordInvalidation(14) == false)
+        #expect(sequence.recordInvalidation(15) == true)
+        #expect(sequence.recordResponse(17) == false)
+        #expect(sequence.recordResponse(17) == true)
+        #expect(sequence.recordInvalidation(18) == true)
     }
 
     @Test func lateMessagesAreNotReportedAsGaps() {
         var sequence = InvalidationSequence()
-        #expect(sequence.recordInvalidation(5) && sequence.recordInvalidation(6))
-        #expect(sequence.recordInvalidation(4) && sequence.recordResponse(5) && sequence.recordInvalidation(7))
+        #expect(sequence.recordInvalidation(5) == true)
+        #expect(sequence.recordInvalidation(6) == true)
+        #expect(sequence.recordInvalidation(4) == true)
+        #expect(sequence.recordResponse(5) == true)
+        #expect(sequence.recordInvalidation(7) == true)
     }
 
     @Test func extremeNumbersDoNotOverflow() {
         var sequence = InvalidationSequence()
-        #expect(
-            sequence.recordInvalidation(.max) && sequence.recordInvalidation(.max) && sequence.recordResponse(.max)
-                && sequence.recordInvalidation(0)
-        )
+        #expect(sequence.recordInvalidation(.max) == true)
+        #expect(sequence.recordInvalidation(.max) == true)
+        #expect(sequence.recordResponse(.max) == true)
+        #expect(sequence.recordInvalidation(0) == true)
         var other = InvalidationSequence()
-        #expect(other.recordResponse(0) && !other.recordResponse(.max) && other.recordInvalidation(.max))
+        #expect(other.recordResponse(0) == true)
+        #expect(other.recordResponse(.max) == false)
+        #expect(other.recordInvalidation(.max) == true)
     }
 }

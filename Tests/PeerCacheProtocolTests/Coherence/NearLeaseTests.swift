@@ -25,9 +25,11 @@ import Testing
             read(&lease, at: 1000)
         }
         #expect(lease.beginRenewal(now: 1000, interval: 300)?.position == 0)
-        #expect(lease.beginRenewal(now: 3000, interval: 300) == nil && lease.confirmedAt == 0)
+        #expect(lease.beginRenewal(now: 3000, interval: 300) == nil)
+        #expect(lease.confirmedAt == 0)
         lease.finish(.confirmed(position: 7))
-        #expect(lease.confirmedAt == 1000 && lease.beginRenewal(now: 3000, interval: 300) == NearRenewal(position: 7))
+        #expect(lease.confirmedAt == 1000)
+        #expect(lease.beginRenewal(now: 3000, interval: 300) == NearRenewal(position: 7))
         lease.finish(.failed)
         #expect(lease.confirmedAt == 1000)
     }
@@ -52,7 +54,8 @@ import Testing
         }
         let early = lease.beginRenewal(now: 1100, interval: 300)
         let renewal = try #require(early)
-        #expect(renewal.reads.count == 3 && renewal.bytes.count < WireLimits.chunkBytes)
+        #expect(renewal.reads.count == 3)
+        #expect(renewal.bytes.count < WireLimits.chunkBytes)
         #expect(try renewal.bytes.withUnsafeBytes { try NearRenewal($0) } == renewal)
     }
 
@@ -77,10 +80,12 @@ import Testing
         log.recordRemovals(records(2..<3), in: [2])
 
         let all = log.confirmation(after: 100, number: 3)
-        #expect(all.lostSlots.slots == Array(Slot.all[1...2]) && all.removals.map(\.clearedThrough) == [50, 0])
+        #expect(all.lostSlots.slots == Array(Slot.all[1...2]))
+        #expect(all.removals.map(\.clearedThrough) == [50, 0])
         #expect(try all.bytes.withUnsafeBytes { try NearConfirmation($0) } == all)
         let later = log.confirmation(after: middle, number: 3)
-        #expect(later.lostSlots.slots == [Slot.all[2]] && later.removals == [.init(cache: [2], tags: records(2..<3))])
+        #expect(later.lostSlots.slots == [Slot.all[2]])
+        #expect(later.removals == [.init(cache: [2], tags: records(2..<3))])
         #expect(log.confirmation(after: log.position, number: 3) == NearConfirmation(number: 3, position: log.position))
     }
 
@@ -93,7 +98,8 @@ import Testing
         log.recordRemovals(records(1..<2), in: [2])
 
         let all = log.confirmation(after: 100, number: 1)
-        #expect(all.removals.map(\.isIncomplete) == [true, true] && all.removals[1].tags.count <= BulkInvalidationLog.tagsMax)
+        #expect(all.removals.map(\.isIncomplete) == [true, true])
+        #expect(all.removals[1].tags.count <= BulkInvalidationLog.tagsMax)
         #expect(try all.bytes.withUnsafeBytes { try NearConfirmation($0) } == all)
         #expect(log.confirmation(after: afterFirst, number: 1).removals.map(\.cache) == [[2]])
         #expect(log.confirmation(after: recent, number: 1).removals == [.init(cache: [2], tags: records(1..<2))])

@@ -46,7 +46,8 @@ import PeerCacheTestTraits
         }
         #expect(directory.recordSharers(5, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 2, sharers: 1 << 2))
         #expect(directory.recordSharers(6, clock: 1, with: 1, until: 60, now: 0) == .init(hash: 3, sharers: 1 << 3))
-        #expect(directory.sharersToInvalidate(2, clock: 2, now: 0) == 0 && directory.sharersToInvalidate(1, clock: 2, now: 0) == 1 << 1)
+        #expect(directory.sharersToInvalidate(2, clock: 2, now: 0) == 0)
+        #expect(directory.sharersToInvalidate(1, clock: 2, now: 0) == 1 << 1)
         directory.removeAll()
         #expect(directory.sharersToInvalidate(4, clock: 2, now: 0) == 0)
     }

@@ -122,7 +122,8 @@ import PeerCacheTestTraits
         #expect(handle(.needsDataSource(lease: lease, hasLoader: false)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 2)) == [])
         #expect(handle(.abandoned(waiter: 1)) == [.grant(3, lease: lease)])
-        #expect(coalescer.lease(of: 3) == lease && coalescer.lease(of: 4) == nil)
+        #expect(coalescer.lease(of: 3) == lease)
+        #expect(coalescer.lease(of: 4) == nil)
         #expect(handle(.delivered(by: 3, waiter: 6)) == [])
         #expect(coalescer.lease(of: 3) == nil)
         #expect(handle(.finished(lease: lease)) == [.resume([4, 5, 6], lease: lease)])
@@ -146,7 +147,8 @@ import PeerCacheTestTraits
         _ = handle(caller(1, lease: 7))
         #expect(handle(.needsDataSource(lease: lease, hasLoader: true)) == [.grant(1, lease: lease)])
         #expect(handle(.abandoned(waiter: 1)) == [.cancelLoader(lease: lease)])
-        #expect(coalescer.count == 0 && coalescer.lease(of: 1) == nil)
+        #expect(coalescer.count == 0)
+        #expect(coalescer.lease(of: 1) == nil)
     }
 
     /// If the first caller has not delivered a value after half of the load timeout, the lease is also lent to a second caller. It is not

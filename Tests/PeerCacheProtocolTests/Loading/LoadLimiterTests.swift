@@ -16,7 +16,8 @@ import PeerCacheTestTraits
         #expect(startAll(&limiter) == Array(0..<64))
         limiter.ended()
         #expect(startAll(&limiter) == [64])
-        #expect(limiter.remainingCount == 135 && !limiter.isIdle)
+        #expect(limiter.remainingCount == 135)
+        #expect(!limiter.isIdle)
         for _ in 0..<64 {
             limiter.ended()
         }
@@ -46,7 +47,8 @@ import PeerCacheTestTraits
             limiter.ended()
         }
         #expect(loaded.sorted() == Array(0..<10))
-        #expect(limiter.isIdle && limiter.remainingCount == 0)
+        #expect(limiter.isIdle)
+        #expect(limiter.remainingCount == 0)
         #expect(refusals <= 10, "at most one refusal per completed load")
     }
 
@@ -57,6 +59,8 @@ import PeerCacheTestTraits
             attempts += 1
             limiter.ended(refused: key)
         }
-        #expect(attempts == 1 && limiter.isIdle && limiter.remainingCount == 5)
+        #expect(attempts == 1)
+        #expect(limiter.isIdle)
+        #expect(limiter.remainingCount == 5)
     }
 }

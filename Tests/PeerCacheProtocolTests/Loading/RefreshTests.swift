@@ -42,7 +42,8 @@ import PeerCacheTestTraits
         handle(.miss(key, waiter: 1, lease: stamp(7), latestKnownStamp: stamp(1)))
         refresh(lease: 8)
         handle(.abandoned(waiter: 1))
-        #expect(effects == [.startLoader(key, lease: stamp(7))] && coalescer.count == 1)
+        #expect(effects == [.startLoader(key, lease: stamp(7))])
+        #expect(coalescer.count == 1)
         handle(.finished(lease: stamp(7)))
         #expect(effects.last == .resume([], lease: stamp(7)))
     }
@@ -71,7 +72,8 @@ import PeerCacheTestTraits
             now = now + .seconds(seconds) + .nanoseconds(-1)
             let before = effects.count
             refresh(lease: lease)
-            #expect(effects.count == before && progress() == .paused, "\(seconds) s")
+            #expect(effects.count == before, "\(seconds) s")
+            #expect(progress() == .paused, "\(seconds) s")
             now = now + .nanoseconds(1)
             handle(.tick)
         }
@@ -106,7 +108,8 @@ import PeerCacheTestTraits
         for bytes in 1...3 {
             refresh(lease: UInt64(bytes), key: LoadKey(cache: 2, bytes: [UInt8(bytes)]))
         }
-        #expect(coalescer.count == 2 && effects.count == 2)
+        #expect(coalescer.count == 2)
+        #expect(effects.count == 2)
     }
 
     @Test func pausesExpireAndAreBoundedInNumber() {
@@ -116,7 +119,8 @@ import PeerCacheTestTraits
         for key in 0..<UInt64(LoadBackoff.countMax) + 1 {
             pauses.failed(key, at: now)
         }
-        #expect(pauses.isPaused(0, at: now) && !pauses.isPaused(UInt64(LoadBackoff.countMax), at: now))
+        #expect(pauses.isPaused(0, at: now))
+        #expect(!pauses.isPaused(UInt64(LoadBackoff.countMax), at: now))
         for _ in 0..<2 {
             now = now + .seconds(60)
             pauses.tick(at: now)
@@ -160,7 +164,8 @@ import PeerCacheTestTraits
             }
             due[first ?? 0] += 1
         }
-        #expect(due[0..<80].allSatisfy { $0 == 0 } && due[91...].allSatisfy { $0 == 0 })
+        #expect(due[0..<80].allSatisfy { $0 == 0 })
+        #expect(due[91...].allSatisfy { $0 == 0 })
         #expect(due[81...90].allSatisfy { 800...1_200 ~= $0 }, "\(due[80...90])")
         #expect(
             !point.isReached(hash: 1, stamp: .zero, leftMilliseconds: nil, nowMilliseconds: start),

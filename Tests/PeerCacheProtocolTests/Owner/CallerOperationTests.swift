@@ -59,7 +59,8 @@ import PeerCacheTestTraits
                 step = bench.next(.refused(hasSamePlacement: true), after: 400_000_000)
             }
         }
-        #expect(lastRequestAt < bench.operation.deadline && bench.now >= bench.operation.deadline)
+        #expect(lastRequestAt < bench.operation.deadline)
+        #expect(bench.now >= bench.operation.deadline)
         #expect(bench.operation.deadline == 5 + 2 * Self.second)
     }
 

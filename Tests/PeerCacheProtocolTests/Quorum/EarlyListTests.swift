@@ -53,7 +53,8 @@ import PeerCacheTestTraits
                 stage.learn(second, peer)
             }
             stage.settle([v, w, b, c])
-            #expect(stage.votes(v) && stage.votes(w))
+            #expect(stage.votes(v))
+            #expect(stage.votes(w))
             #expect(stage.write(2, at: v, asking: [v, w]) == .done)
             stage.lose()
             stage.learn(third, v)
@@ -62,7 +63,9 @@ import PeerCacheTestTraits
         /// Lets Z and X vote in the third list. Y has adopted that list too, but does not vote in it.
         mutating func voteLate() {
             stage.settle([z, x, y, v], droppingSealsFrom: [y])
-            #expect(stage.votes(z) && stage.votes(x) && !stage.votes(y))
+            #expect(stage.votes(z))
+            #expect(stage.votes(x))
+            #expect(!stage.votes(y))
             #expect(stage.write(3, at: z, asking: [z, x]) == .done)
             stage.lose()
             stage.crash(v)
@@ -82,7 +85,8 @@ import PeerCacheTestTraits
         let y = schedule.y
         schedule.stage.table([a, b, w, x, y])
         schedule.stage.settle([a, b, w, x, y], droppingSealsFrom: [x])
-        #expect(schedule.stage.votes(a) && schedule.stage.votes(y))
+        #expect(schedule.stage.votes(a))
+        #expect(schedule.stage.votes(y))
         #expect(schedule.stage.get(at: y, from: [y, a]) == .hit(3))
         #expect(schedule.stage.violation == nil)
     }
@@ -114,10 +118,13 @@ import PeerCacheTestTraits
         let z = schedule.z
         schedule.stage.table([y, w, c], knownTo: [y])
         schedule.stage.settle([z, x, v, y], droppingSealsFrom: [y])
-        #expect(!schedule.stage.votes(z) && !schedule.stage.votes(x))
+        #expect(!schedule.stage.votes(z))
+        #expect(!schedule.stage.votes(x))
         schedule.stage.table([z, x, y, v])
         schedule.stage.settle([z, x, y, v])
-        #expect(schedule.stage.votes(z) && schedule.stage.votes(x) && schedule.stage.votes(y))
+        #expect(schedule.stage.votes(z))
+        #expect(schedule.stage.votes(x))
+        #expect(schedule.stage.votes(y))
         #expect(schedule.stage.get(at: z, from: [z, x]) == .hit(2))
         #expect(schedule.stage.violation == nil)
     }

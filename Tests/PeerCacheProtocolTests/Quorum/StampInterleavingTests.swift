@@ -86,7 +86,8 @@ import PeerCacheTestTraits
         stage.table([b, c, next])
         stage.settle([b, c, next])
         #expect(stage.write(2, at: next, asking: [next, b], reaching: [next, c]) == .done)
-        #expect(stage.latestKnownStamp(c) > before && stage.latestKnownStamp(c).origin != before.origin)
+        #expect(stage.latestKnownStamp(c) > before)
+        #expect(stage.latestKnownStamp(c).origin != before.origin)
         #expect(stage.get(at: b, from: [b, c]) == .hit(2))
     }
 

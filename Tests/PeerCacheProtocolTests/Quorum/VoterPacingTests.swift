@@ -62,7 +62,8 @@ import PeerCacheTestTraits
         while let call = voter.calls.first(where: { !$0.seal.isQuery }) {
             try voter.answer(from: call.peer) { SealResponse(lists: [OpenList(list: list, slots: $0.slots.slots)]) }
         }
-        #expect(voter.machine.nonVotingCount == 0 && !voter.machine.lists[0].isEmpty)
+        #expect(voter.machine.nonVotingCount == 0)
+        #expect(!voter.machine.lists[0].isEmpty)
         for peer in others {
             try voter.answer(from: peer) { SealResponse(voting: $0.slots) }
         }

@@ -36,7 +36,8 @@ import PeerCacheTestTraits
         stage.lose()
         stage.advance(2_000, isSwept ? [a, b, c] : [])
         #expect(stage.get(at: c, from: [a, c]) == .miss)
-        #expect(stage.storedValue(c) == 1 && stage.storedValue(a) == nil)
+        #expect(stage.storedValue(c) == 1)
+        #expect(stage.storedValue(a) == nil)
         #expect(stage.violation == nil)
     }
 
@@ -53,7 +54,9 @@ import PeerCacheTestTraits
         }
         stage.table([a, b, c])
         stage.settle([a, b, c])
-        #expect(stage.votes(a) && stage.votes(b) && stage.votes(c))
+        #expect(stage.votes(a))
+        #expect(stage.votes(b))
+        #expect(stage.votes(c))
         #expect(stage.get(at: c, from: [a, c]) == .miss)
         #expect(stage.get(at: c, from: [b, c]) == .miss)
         #expect(stage.violation == nil)

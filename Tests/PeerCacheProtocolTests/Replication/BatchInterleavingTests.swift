@@ -63,7 +63,8 @@ import Testing
         let summary = try #require(source.store.summary(of: bucket, now: StoreFixture.now))
         #expect(target.store.differences(from: [summary], now: StoreFixture.now) { _ in true } == [])
         try merge(try page(source))
-        #expect(target.storedInfo(key) == nil && source.storedInfo(key) != nil)
+        #expect(target.storedInfo(key) == nil)
+        #expect(source.storedInfo(key) != nil)
     }
 
     /// A peer releases a slot and later adopts it again. If the slot kept its old eviction watermarks, the watermarks would reject the

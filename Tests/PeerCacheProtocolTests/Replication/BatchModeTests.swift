@@ -72,7 +72,8 @@ import Testing
         }
         source.apply(neighbour(count), stamp(5))
         try transfer(.replace(keepingSince: stamp(100).clock), now: StoreFixture.now.later(by: 100))
-        #expect(target.storedInfo(neighbour(0)) == nil && target.storedInfo(neighbour(count))?.stamp == stamp(5))
+        #expect(target.storedInfo(neighbour(0)) == nil)
+        #expect(target.storedInfo(neighbour(count))?.stamp == stamp(5))
     }
 
     @Test func entryThatIsDroppedDuringReplacementRejectsNoOthers() throws {
@@ -250,7 +251,8 @@ import Testing
             diverged.apply(key, stamp(20))
             established.apply(key, stamp(30))
         }
-        #expect(entry?.stamp == stamp(30) && entry?.isTombstone == false)
+        #expect(entry?.stamp == stamp(30))
+        #expect(entry?.isTombstone == false)
     }
 
     /// The diverged group writes last. Its value wins unless it has a lower source version than the established value, which has version 5.
@@ -275,7 +277,8 @@ import Testing
                 )
             }
         }
-        #expect(entry?.stamp == stamp(divergedVersion < 5 ? 5 : 20) && entry?.isTombstone == false)
+        #expect(entry?.stamp == stamp(divergedVersion < 5 ? 5 : 20))
+        #expect(entry?.isTombstone == false)
     }
 
     @Test(arguments: [false, true]) func divergedRemovalCarriesOver(establishedIsLocal: Bool) throws {

@@ -21,7 +21,8 @@ import Testing
         target = try StoreFixture()
         many = try source.store.register("many")
         let targetIndex = try target.store.register("many")
-        #expect(targetIndex == many && source.cache == few)
+        #expect(targetIndex == many)
+        #expect(source.cache == few)
         key = source.key("k")
         var other = Self.neighbour(of: key, "other", source)
         other.id.cache = many
@@ -68,7 +69,8 @@ import Testing
         target.apply(key, StoreFixture.stamp(5))
         target.apply(other, StoreFixture.stamp(5))
         try mergeBatch()
-        #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
+        #expect(target.storedInfo(key) != nil)
+        #expect(target.storedInfo(other) == nil)
     }
 
     /// The source drops an entry of `few` while it is fetching both caches. The target must then reject the entries of `few` that are older
@@ -83,7 +85,8 @@ import Testing
         }
         target.apply(other, StoreFixture.stamp(5))
         try mergeBatch()
-        #expect(target.storedInfo(key) == nil && target.storedInfo(other) != nil)
+        #expect(target.storedInfo(key) == nil)
+        #expect(target.storedInfo(other) != nil)
         #expect(target.apply(key, StoreFixture.stamp(5)) == .discarded)
         #expect(target.knownStamp(other) == StoreFixture.stamp(5))
     }
@@ -95,7 +98,8 @@ import Testing
         target.apply(key, StoreFixture.stamp(5))
         target.apply(other, StoreFixture.stamp(5))
         try mergeBatch { [many] in $0 == many }
-        #expect(target.storedInfo(key) != nil && target.storedInfo(other) == nil)
+        #expect(target.storedInfo(key) != nil)
+        #expect(target.storedInfo(other) == nil)
         // The target still accepts old entries of `few` from another source.
         let late = Self.neighbour(of: key, "late", source)
         #expect(target.apply(late, StoreFixture.stamp(5)) == .stored)

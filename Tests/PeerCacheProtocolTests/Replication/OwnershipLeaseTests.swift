@@ -70,7 +70,8 @@ import PeerCacheTestTraits
         var lease = joined(3, of: 3)
         let generation = lease.generation
         lease.renew(by: id(1), sentAt: 10 * Self.second, now: 10 * Self.second)
-        #expect(lease.status == .held && lease.generation > generation)
+        #expect(lease.status == .held)
+        #expect(lease.generation > generation)
     }
 
     @Test(arguments: [false, true]) func timeWithoutAPartnerExcludesPauses(isSuspended: Bool) {
@@ -108,7 +109,8 @@ import PeerCacheTestTraits
         var lease = joined(3, of: 3)
         lease.update(view(3, departed: [1, 2], cause: cause), now: Self.second)
         renew(&lease, by: [], during: 2...10)
-        #expect(lease.status == .held && lease.generation == 1)
+        #expect(lease.status == .held)
+        #expect(lease.generation == 1)
     }
 
     @Test func majorityStopsCountingUnresponsiveMembers() {
@@ -155,7 +157,8 @@ import PeerCacheTestTraits
         var lease = joined(1, of: 1)
         lease.acknowledge(try #require(lease.pendingChange))
         lease.discardRenewals(suspendedFor: 1_000 * Self.second, now: 1_000 * Self.second)
-        #expect(lease.pendingChange == nil && lease.validUntil > 1_000 * Self.second)
+        #expect(lease.pendingChange == nil)
+        #expect(lease.validUntil > 1_000 * Self.second)
     }
 
     @Test func largeClusterHasBoundedVoters() {

@@ -105,7 +105,8 @@ import PeerCacheTestTraits
         var cluster = try settled(3, copies: [2, 3])
         try cluster.setPlacement([0, 1, 2, 3])
         cluster.run()
-        #expect(!cluster.pages.isEmpty && cluster.pages.allSatisfy { $0.to == 3 })
+        #expect(!cluster.pages.isEmpty)
+        #expect(cluster.pages.allSatisfy { $0.to == 3 })
     }
 
     @Test func successorOfCrashedOwnerMergesOtherReplica() throws {
@@ -118,7 +119,8 @@ import PeerCacheTestTraits
         #expect(cluster.availability(of: slot, at: successor) == .unavailable)
         cluster.run()
         let modes = cluster.pages.filter { $0.to == successor }.compactMap { $0.modes[slot] }
-        #expect(modes.count == 1 && modes.allSatisfy { !$0.isReplacement })
+        #expect(modes.count == 1)
+        #expect(modes.allSatisfy { !$0.isReplacement })
         #expect(cluster.availability(of: slot, at: successor) == .owner)
     }
 
@@ -219,7 +221,8 @@ import PeerCacheTestTraits
         cluster.unresponsive = [2]
         cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run()
-        #expect(cluster.servedCount(at: 0) == 0 && cluster.availability(of: slot, at: 1) == .unavailable)
+        #expect(cluster.servedCount(at: 0) == 0)
+        #expect(cluster.availability(of: slot, at: 1) == .unavailable)
     }
 
     @Test func peerThatContinuedInIsolationSucceedsPausedOwner() throws {
@@ -283,9 +286,11 @@ import PeerCacheTestTraits
         #expect(cluster.machines[0].dirtyCount == 1, "the miss counts until the replica has acknowledged it")
         cluster.run { !$0.isPull }
         #expect(cluster.machines[0].dirtyCount == 0)
-        #expect(cluster.availability(of: slot, at: 1) == .unavailable && !cluster.machines[1].isComparable(slot, isVoting: true))
+        #expect(cluster.availability(of: slot, at: 1) == .unavailable)
+        #expect(!cluster.machines[1].isComparable(slot, isVoting: true))
         cluster.run()
-        #expect(cluster.availability(of: slot, at: 1) == .replica && cluster.pages.flatMap(\.slots) == [slot])
+        #expect(cluster.availability(of: slot, at: 1) == .replica)
+        #expect(cluster.pages.flatMap(\.slots) == [slot])
     }
 
     @Test func pageRequestedUnderEarlierPlacementIsNotApplied() throws {
@@ -326,7 +331,8 @@ import PeerCacheTestTraits
     @Test func lastPeerHasNothingToHandOffWhenItLeaves() throws {
         var cluster = try settled(1, copies: [2])
         try cluster.setPlacement([], leaving: [0])
-        #expect(cluster.machines[0].pendingHandoffCount == 0 && cluster.servedCount(at: 0) == 0)
+        #expect(cluster.machines[0].pendingHandoffCount == 0)
+        #expect(cluster.servedCount(at: 0) == 0)
     }
 
     @Test func unansweredRepairIsRetried() throws {

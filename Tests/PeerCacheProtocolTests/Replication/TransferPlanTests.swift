@@ -29,7 +29,8 @@ import PeerCacheTestTraits
     @Test func lastOwnerIsOnlySource() {
         let plan = plan(blank, replica(rank: 1), lastOwner)
         #expect(plan.steps == [.init(b, .replace(keepingSince: 500))])
-        #expect(plan.result.term == 500 && plan.result.previousTerm == 100)
+        #expect(plan.result.term == 500)
+        #expect(plan.result.previousTerm == 100)
     }
 
     @Test func staleCopyOfAnotherGroupContributesItsRemovals() {
@@ -122,7 +123,8 @@ import PeerCacheTestTraits
 
     @Test func uncontestedOwnerKeepsItsTerm() {
         let plan = plan(lastOwner, replica(rank: 1))
-        #expect(plan.steps.isEmpty && plan.result.term == 100)
+        #expect(plan.steps.isEmpty)
+        #expect(plan.result.term == 100)
     }
 
     @Test func reportSurvivesEncodingAndRejectsTruncation() throws {

@@ -32,7 +32,8 @@ import Testing
                 let frame = Array(frame.prefix(count))
                 _ = SampleFrame.decode(frame, with: decoder)
                 let cap = WireDecoder.arenaCap(frameBytes: frame.count)
-                #expect(decoder.arenaBytesAllocated <= cap && cap <= 4 << 20, "\(name), \(frame.count) bytes")
+                #expect(decoder.arenaBytesAllocated <= cap, "\(name), \(frame.count) bytes")
+                #expect(cap <= 4 << 20, "\(name), \(frame.count) bytes")
                 // The decoder must still work normally afterwards.
                 #expect(SampleFrame.decode(SampleFrame.payload(of: [.cancel(id: 5)]), with: decoder) == .success([.cancel(id: 5)]))
                 #expect(decoder.arenaBytesAllocated < 4096)
@@ -57,7 +58,8 @@ import Testing
             }
             if case .success(let messages) = SampleFrame.decode(payload, with: decoder) {
                 for case .request(let request) in messages {
-                    #expect(request.key.count <= WireLimits.keyBytesMax && request.cache.count <= WireLimits.cacheNameBytesMax)
+                    #expect(request.key.count <= WireLimits.keyBytesMax)
+                    #expect(request.cache.count <= WireLimits.cacheNameBytesMax)
                 }
             }
             #expect(decoder.arenaBytesAllocated <= WireDecoder.arenaCap(frameBytes: payload.count), "PEERCACHE_SEED=\(seed)")

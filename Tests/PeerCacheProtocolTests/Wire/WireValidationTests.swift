@@ -77,8 +77,11 @@ import Testing
                 )
             )
         }
-        #expect(error(of: []) == nil && error(of: [1]) == nil && error(of: [1, 2, 3]) == nil)
-        #expect(error(of: [1, 3, 2]) == .badMember && error(of: [1, 1]) == .badMember)
+        #expect(error(of: []) == nil)
+        #expect(error(of: [1]) == nil)
+        #expect(error(of: [1, 2, 3]) == nil)
+        #expect(error(of: [1, 3, 2]) == .badMember)
+        #expect(error(of: [1, 1]) == .badMember)
     }
 
     @Test func oversizedFrameIsRejectedWithoutDecoding() {

@@ -59,7 +59,8 @@ import PeerCacheTestTraits
                         continue
                     }
                     let replies = numbers(try await client.transaction("INCR a", "TIME", "INCR b", "INCR a"))
-                    #expect(replies.count == 4 && replies[3] == replies[0] + 1)
+                    try #require(replies.count == 4)
+                    #expect(replies[3] == replies[0] + 1)
                 }
             }
             try await withClients(1, of: ports) { try await $1.expect("GET a", .string("270")) }
@@ -137,7 +138,8 @@ import PeerCacheTestTraits
                     try await client.write(["SET", key, large, "EX", "100"])
                     try await client.expectReply(.ok)
                     let reply = try await client.transaction("COPY \(key) x DB 1 REPLACE", "SELECT 1", "STRLEN x", "TTL x", "SELECT 0")
-                    #expect(numbers(reply)[2] == large.utf8.count && 90...100 ~= numbers(reply)[3])
+                    #expect(numbers(reply)[2] == large.utf8.count)
+                    #expect(90...100 ~= numbers(reply)[3])
                 }
                 try await client.expect("DEL " + keys.joined(separator: " "), .integer(6))
             }

@@ -140,7 +140,8 @@ import PeerCacheTestTraits
             let untyped = ByteCache(peers[0], "zero").cache
             let hits = untyped.counters.value(.ownHits) + untyped.counters.value(.peerHits)
             let misses = untyped.counters.misses
-            #expect(hits == 1 && misses == 2)
+            #expect(hits == 1)
+            #expect(misses == 2)
         }
     }
 }

@@ -273,7 +273,8 @@ import PeerCacheTestTraits
         for (command, ttlCommand) in [(["RPUSH", "l"], "TTL l"), (["SADD", "s"], "TTL s"), (["ZADD", "z", "1"], "TTL z")] {
             #expect(try conversation.ask(command + [one]) == ":1|")
             let refusal = try conversation.ask(command + [other])
-            #expect(refusal.hasPrefix("-ERR the value would be 80") && refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
+            #expect(refusal.hasPrefix("-ERR the value would be 80"), "\(refusal)")
+            #expect(refusal.hasSuffix(" bytes; the limit is 65536|"), "\(refusal)")
             // Use `TTL` to check that the key still exists. A command that reads a large collection would run in a task, and
             // `EmbeddedRedisClient` does not wait for tasks.
             #expect(try conversation.execute(ttlCommand) == ":-1|")
@@ -303,7 +304,8 @@ import PeerCacheTestTraits
         #expect(commands.count < 200)
         for command in commands {
             #expect(CommandTable.all.find(command.name.lowercased())?.name == command.name)
-            #expect(command.arity != 0 && !command.summary.isEmpty)
+            #expect(command.arity != 0)
+            #expect(!command.summary.isEmpty)
             #expect(command.keys.step == 0 || command.keys.first == 1)
             #expect(!UnsupportedCommands.all.contains { $0.value.contains(command.name) })
         }

@@ -9,9 +9,11 @@ import PeerCacheTestTraits
         let glob = Glob(Array(("*" + String(repeating: "a", count: 100) + "b").utf8))
         let key = [UInt8](repeating: 0x61, count: 1000)
         var steps = 1000
-        #expect(!glob.matches(key, &steps) && steps < 0)
+        #expect(!glob.matches(key, &steps))
+        #expect(steps < 0)
         steps = 200_000
-        #expect(!glob.matches(key, &steps) && steps > 0)
+        #expect(!glob.matches(key, &steps))
+        #expect(steps > 0)
     }
 
     @Test(arguments: [

@@ -79,7 +79,8 @@ import PeerCacheTestTraits
                 }
             }
             let second = loads.withLock { $0.filter { $0.hasPrefix("second") } }
-            #expect(!second.isEmpty && second.count == Set(second).count)
+            #expect(!second.isEmpty)
+            #expect(second.count == Set(second).count)
         }
     }
 

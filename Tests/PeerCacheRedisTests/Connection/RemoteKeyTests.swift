@@ -117,15 +117,15 @@ import PeerCacheTestTraits
                 Issue.record("expected an array reply")
                 return
             }
+            #expect(replies.count == 4)
             #expect(
-                replies.count == 4
-                    && replies.allSatisfy {
-                        if case .integer(let number) = $0 {
-                            number > 0
-                        } else {
-                            false
-                        }
+                replies.allSatisfy {
+                    if case .integer(let number) = $0 {
+                        number > 0
+                    } else {
+                        false
                     }
+                }
             )
         }
     }
@@ -180,7 +180,8 @@ import PeerCacheTestTraits
         let read = KeyOperation.change { state throws(CommandError) -> Reply in state.value.map { .bytes($0) } ?? .null }
         let steps = (0..<20).map { KeyStep(key: keys[$0 % 2], operation: read) }
         let replies = await server.runner(0).run(steps, [Reply?](repeating: nil, count: 20))
-        #expect(replies.count { $0 == .bytes(value) } == 10 && replies.count { $0 == .tooLong } == 10)
+        #expect(replies.count { $0 == .bytes(value) } == 10)
+        #expect(replies.count { $0 == .tooLong } == 10)
     }
 
     @Test func scanKeysAndDbsizeListStoredKeys() async throws {
@@ -292,7 +293,8 @@ import PeerCacheTestTraits
                 Issue.record("expected a bulk string reply")
                 return
             }
-            #expect(String(buffer: info).contains("redis_version:7.2.4\r\n") && String(buffer: info).contains("role:master\r\n"))
+            #expect(String(buffer: info).contains("redis_version:7.2.4\r\n"))
+            #expect(String(buffer: info).contains("role:master\r\n"))
         }
     }
 }

@@ -22,7 +22,8 @@ import PeerCacheTestTraits
         #expect(drain(&queue) == [])
         queue.finish(first, .integer(1))
         #expect(drain(&queue) == [.integer(1), .integer(2), .integer(3)])
-        #expect(queue.isEmpty && queue.waitingBytes == 0)
+        #expect(queue.isEmpty)
+        #expect(queue.waitingBytes == 0)
     }
 
     @Test func conflictingCommandsCannotStart() {
@@ -37,7 +38,8 @@ import PeerCacheTestTraits
         queue.finish(other, .null)
         #expect(queue.mayStart(.init(keys: [1], isWrite: true)))
         let all = queue.start(.all, .two)
-        #expect(!queue.mayStart(.init(keys: [3])) && queue.mayStart(.nothing))
+        #expect(!queue.mayStart(.init(keys: [3])))
+        #expect(queue.mayStart(.nothing))
         queue.finish(all, .null)
         #expect(queue.mayStart(.all))
     }

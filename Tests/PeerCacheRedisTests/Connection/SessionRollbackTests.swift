@@ -52,7 +52,8 @@ import Testing
             // Sending `CLIENT LIST` on this connection would refresh the connection's entry in the list. Read the server's list directly,
             // to check what other clients would see.
             let listed = try #require(server.clients.withLock { $0.values.first })
-            #expect(listed.name.isEmpty && listed.database == 0)
+            #expect(listed.name.isEmpty)
+            #expect(listed.database == 0)
         }
     }
 }

@@ -27,13 +27,15 @@ import PeerCacheTestTraits
 
     @Test func concurrentChangesAreBatched() async throws {
         let replies = try await count(100)
-        #expect(Set(replies) == Set((1...100).map { .integer($0) }) && replies.count == 100)
+        #expect(Set(replies) == Set((1...100).map { .integer($0) }))
+        #expect(replies.count == 100)
         #expect(store.writeCount < 10)
     }
 
     @Test func slowChangesAreSplitIntoSeveralBatches() async throws {
         let replies = try await count(10) { usleep(15_000) }
-        #expect(Set(replies) == Set((1...10).map { .integer($0) }) && replies.count == 10)
+        #expect(Set(replies) == Set((1...10).map { .integer($0) }))
+        #expect(replies.count == 10)
         #expect(store.writeCount >= 5)
     }
 

@@ -51,7 +51,8 @@ import PeerCacheTestTraits
         let handles = (0..<73).map { cache.insert(key: $0) }
         // A new era begins every four inserts here. A hit does not move an entry that is already marked with the current era.
         let current = handles.filter { cache.entries.era($0) == cache.era }
-        #expect(!current.isEmpty && current.count <= 4)
+        #expect(!current.isEmpty)
+        #expect(current.count <= 4)
         let order = cache.entries.handles(cache.policy.lru)
         for handle in current {
             cache.hit(handle)
@@ -59,7 +60,8 @@ import PeerCacheTestTraits
         #expect(cache.entries.handles(cache.policy.lru) == order)
         // An entry that was last moved in an earlier era moves to the front, but only on its first hit.
         cache.hit(handles[0])
-        #expect(cache.policy.lru.front == handles[0] && cache.entries.era(handles[0]) == cache.era)
+        #expect(cache.policy.lru.front == handles[0])
+        #expect(cache.entries.era(handles[0]) == cache.era)
         cache.hit(handles[1])
         cache.hit(handles[0])
         #expect(cache.policy.lru.front == handles[1])

@@ -18,7 +18,8 @@ import PeerCacheTestTraits
         #expect(wrong.isEmpty)
         #expect(sketch.frequency(spread(1000)) == 0)
         sketch.removeAll()
-        #expect(sketch.memory.bytes == 0 && sketch.memory.faults.isEmpty)
+        #expect(sketch.memory.bytes == 0)
+        #expect(sketch.memory.faults.isEmpty)
     }
 
     @Test func saturatesAtFifteen() {
@@ -42,7 +43,8 @@ import PeerCacheTestTraits
         }
         let first = sketch.frequency(spread(1))
         let second = sketch.frequency(spread(2))
-        #expect(first >= 12 && second >= 7)
+        #expect(first >= 12)
+        #expect(second >= 7)
         // Trigger the halving, and let it cover all four slices of the table. These few increments do not touch the eight counters of keys
         // 1 and 2.
         for number in 0..<10 {
@@ -96,7 +98,8 @@ import PeerCacheTestTraits
         sketch.memory.limit = 0
         sketch.resize(entries: 100)
         sketch.increment(1)
-        #expect(sketch.isEmpty && sketch.bytes == 0)
+        #expect(sketch.isEmpty)
+        #expect(sketch.bytes == 0)
         #expect(sketch.frequency(1) == 0)
     }
 }

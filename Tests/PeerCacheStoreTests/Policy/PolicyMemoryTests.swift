@@ -15,7 +15,9 @@ import PeerCacheTestTraits
         let bytes = cache.bytes
         #expect(bytes == cache.memory.bytes)
         cache.policy.releaseMemory(cache.memory)
-        #expect(cache.bytes == 0 && cache.memory.bytes == 0 && cache.memory.faults.isEmpty)
+        #expect(cache.bytes == 0)
+        #expect(cache.memory.bytes == 0)
+        #expect(cache.memory.faults.isEmpty)
         return bytes
     }
 
@@ -25,7 +27,8 @@ import PeerCacheTestTraits
         // `pieceBytes` to a larger one.
         let slack = max(512, count > 2048 ? LineTable.pieceBytes / 4 : 0) + 64 + count / 500
         let sketch = bytes(.tinyLFU, entries: count)
-        #expect(sketch <= 8 * count + slack && sketch >= 4 * count)
+        #expect(sketch <= 8 * count + slack)
+        #expect(sketch >= 4 * count)
         if count >= 62_500 {
             #expect(Double(sketch) <= 8.4 * Double(count))
         }
@@ -53,7 +56,8 @@ import PeerCacheTestTraits
         cache.fit()
         #expect(cache.bytes >= 70_000)
         cache.policy.releaseMemory(cache.memory)
-        #expect(cache.memory.bytes == 0 && cache.memory.faults.isEmpty)
+        #expect(cache.memory.bytes == 0)
+        #expect(cache.memory.faults.isEmpty)
     }
 
     @Test func sketchShrinksWithEntryCount() {

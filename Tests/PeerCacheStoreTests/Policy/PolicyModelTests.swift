@@ -100,7 +100,8 @@ private struct PolicyRun {
         let faults = cache.lists.flatMap { entries.faults($0) }
         #expect(faults.isEmpty, "\(context)")
         #expect(cache.lists.flatMap { entries.handles($0) }.sorted() == live.sorted(), "\(context)")
-        #expect(cache.count == live.count && cache.cost == live.reduce(0) { $0 + entries.cost($1) }, "\(context)")
+        #expect(cache.count == live.count, "\(context)")
+        #expect(cache.cost == live.reduce(0) { $0 + entries.cost($1) }, "\(context)")
         #expect(cache.bytes == cache.memory.bytes, "\(context)")
     }
 
@@ -111,9 +112,12 @@ private struct PolicyRun {
             #expect(live.contains(victim))
             cache.remove(victim)
         }
-        #expect(cache.count == 0 && cache.cost == 0 && cache.policy.oldest == 0)
+        #expect(cache.count == 0)
+        #expect(cache.cost == 0)
+        #expect(cache.policy.oldest == 0)
         #expect(cache.victim(incoming: 0) == 0)
         cache.policy.releaseMemory(cache.memory)
-        #expect(cache.memory.bytes == 0 && cache.memory.faults.isEmpty)
+        #expect(cache.memory.bytes == 0)
+        #expect(cache.memory.faults.isEmpty)
     }
 }

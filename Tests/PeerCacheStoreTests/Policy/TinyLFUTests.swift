@@ -28,8 +28,10 @@ import PeerCacheTestTraits
 
     @Test func windowStartsSmall() {
         let (cache, handles) = full(1000, uses: 0)
-        #expect((79...81).contains(cache.window.count) && cache.count == 1000)
-        #expect(cache.main.back == handles[0] && cache.window.front == handles[999])
+        #expect((79...81).contains(cache.window.count))
+        #expect(cache.count == 1000)
+        #expect(cache.main.back == handles[0])
+        #expect(cache.window.front == handles[999])
     }
 
     /// The only remaining entry is too large for the main queue. The policy must not evict it, because it is the entry that is being
@@ -42,7 +44,8 @@ import PeerCacheTestTraits
             cache.remove(handle)
         }
         #expect(cache.victim(incoming: 1, sparing: handles[0]) == 0)
-        #expect(cache.main.count == 1 && cache.window.count == 0)
+        #expect(cache.main.count == 1)
+        #expect(cache.window.count == 0)
     }
 
     /// Most entries that were read earlier survive a scan of nine times as many keys as the cache holds. An entry survives a scan of any
@@ -75,7 +78,8 @@ import PeerCacheTestTraits
         // Explicit writes enter the main queue even though their keys are new. Entering the main queue clears their `admitted` flag.
         let writes = (0..<200).map { replace(2000 + $0, explicit: true, in: cache).handle }
         #expect(writes.allSatisfy { cache.isResident($0) })
-        #expect(cache.entries.queue(writes[0]) == 2 && cache.entries.state(writes[0]) & PolicyState.admitted == 0)
+        #expect(cache.entries.queue(writes[0]) == 2)
+        #expect(cache.entries.state(writes[0]) & PolicyState.admitted == 0)
     }
 
     @Test func explicitReplacementBypassesAdmissionFilter() {
@@ -110,11 +114,13 @@ import PeerCacheTestTraits
         for _ in 0..<1000 {
             cache.remove(cache.victim(incoming: 0))
         }
-        #expect(cache.policy.tinyLFU.capacity == 1001 && (75...85).contains(cache.window.count))
+        #expect(cache.policy.tinyLFU.capacity == 1001)
+        #expect((75...85).contains(cache.window.count))
         for number in 0..<500 {
             cache.insert(key: 3000 + number)
         }
-        #expect(cache.policy.tinyLFU.capacity == 1500 && (115...125).contains(cache.window.count))
+        #expect(cache.policy.tinyLFU.capacity == 1500)
+        #expect((115...125).contains(cache.window.count))
     }
 
     @Test func allEntriesAreAdmittedWithoutSketch() {
@@ -149,7 +155,8 @@ import PeerCacheTestTraits
                 }
             }
             shares.insert(climber.windowFraction)
-            #expect(climber.windowFraction >= 0.01 && climber.windowFraction <= 0.8, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(climber.windowFraction >= 0.01, "replay: PEERCACHE_SEED=\(seed)")
+            #expect(climber.windowFraction <= 0.8, "replay: PEERCACHE_SEED=\(seed)")
         }
         #expect(shares.count > 20)
     }
@@ -169,7 +176,8 @@ import PeerCacheTestTraits
         let grown = share(afterHits: 2000)
         #expect(abs(grown - start - 0.0625) < 1e-9)
         let more = share(afterHits: 2040)
-        #expect(more > grown && more - grown < 0.0625)  // The step size has decayed.
+        #expect(more > grown)
+        #expect(more - grown < 0.0625)  // The step size has decayed.
         #expect(share(afterHits: 2000) < more)
         for hits in 2001..<2060 {
             _ = share(afterHits: hits)
@@ -193,6 +201,7 @@ import PeerCacheTestTraits
         for number in 0..<20 {
             _ = replace(50_000 + number, in: cache)
         }
-        #expect((140...145).contains(cache.window.count) && cache.count == 1000)
+        #expect((140...145).contains(cache.window.count))
+        #expect(cache.count == 1000)
     }
 }

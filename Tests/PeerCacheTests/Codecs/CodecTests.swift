@@ -47,7 +47,8 @@ private struct Page: Codable, Equatable {
     @Test func versionPrefixStaysUncompressed() throws {
         for codec in [ValueCodec<Page>.json.versioned { $0.version }.compressed(), .json.compressed().versioned { $0.version }] {
             var bytes = try codec.encode(page)
-            #expect(try codec.decode(bytes) == page && bytes.readableBytes < 2000)
+            #expect(try codec.decode(bytes) == page)
+            #expect(bytes.readableBytes < 2000)
             #expect(bytes.readInteger(as: UInt64.self) == 7)
         }
     }

@@ -91,7 +91,8 @@ import PeerCacheTestTraits
             try await cluster.divide([isolated])
             source.version.store(9, ordering: .relaxed)
             try await source.settings(others[0]).reload()
-            #expect(others.allSatisfy { source.settings($0).value.version == 9 } && source.settings(isolated).value.version < 9)
+            #expect(others.allSatisfy { source.settings($0).value.version == 9 })
+            #expect(source.settings(isolated).value.version < 9)
             try await cluster.heal()
             try await eventually("the isolated peer receives the new version") { source.settings(isolated).value.version == 9 }
         }

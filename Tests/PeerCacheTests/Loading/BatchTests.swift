@@ -48,7 +48,8 @@ import PeerCacheTestTraits
             let database = Database()
             let caches = peers.map { cache($0, database) }
             let values = try await caches[0].getMany(0..<200)
-            #expect(values.count == 100 && values.allSatisfy { $0.value == "row \($0.key)" })
+            #expect(values.count == 100)
+            #expect(values.allSatisfy { $0.value == "row \($0.key)" })
             #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<200), "each key is loaded once")
             // Normally there are two queries, one per owner. A busy machine may split the keys into more queries.
             #expect(database.queries.count <= 6, "\(database.queries.map(\.count))")
@@ -64,7 +65,8 @@ import PeerCacheTestTraits
             let cache = cache(peers[0], database, batch: 30)
             let values = try await cache.getMany(0..<100)
             #expect(values.count == 50)
-            #expect(database.queries.allSatisfy { $0.count <= 30 } && database.queries.flatMap { $0 }.sorted() == Array(0..<100))
+            #expect(database.queries.allSatisfy { $0.count <= 30 })
+            #expect(database.queries.flatMap { $0 }.sorted() == Array(0..<100))
         }
     }
 

@@ -54,7 +54,8 @@ import PeerCacheTestTraits
                 fixture.storeOnAllPeers("due", key, secondsAgo: 50)
                 try await expect("due", key, fixture)
             }
-            #expect(fixture.source.loads == 0 && fixture.caches.allSatisfy { $0.untyped.loadsRunning == 0 })
+            #expect(fixture.source.loads == 0)
+            #expect(fixture.caches.allSatisfy { $0.untyped.loadsRunning == 0 })
             let reader = Task { try await fixture.caches[0].get(50) }
             try await eventually("the loader is running") { fixture.source.loads == 1 }
             try await expect(nil, 50, fixture)

@@ -76,7 +76,8 @@ import PeerCacheTestTraits
                 for other in others {
                     #expect(try await other.value == "next 1")
                 }
-                #expect(blocked.calls == 1 && next.calls == 1)
+                #expect(blocked.calls == 1)
+                #expect(next.calls == 1)
             }
         }
     }
@@ -95,7 +96,8 @@ import PeerCacheTestTraits
             _ = await untyped.end(lease, of: key, .abandoned)
             switch await read {
             case .value(let value):
-                #expect(isOwner && value.bytes.readableBytes == 3)
+                #expect(isOwner)
+                #expect(value.bytes.readableBytes == 3)
             case .notServing:
                 #expect(!isOwner)
             case let other:
@@ -176,7 +178,8 @@ import PeerCacheTestTraits
                     previous.withLock { $0 = old }
                     return Loaded("new", ttl: .seconds(5))
                 }
-                #expect(value == "new" && previous.withLock { $0 } == "old")
+                #expect(value == "new")
+                #expect(previous.withLock { $0 } == "old")
                 try await fixture.expect("new", key + 20)
             }
         }

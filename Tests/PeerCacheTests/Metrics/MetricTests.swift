@@ -25,7 +25,9 @@ import PeerCacheTestTraits
             case .read:
                 break
             }
-            #expect(metric.name.wholeMatch(of: /[a-z][a-z0-9_]*/) != nil && !metric.help.isEmpty && !metric.help.contains("\n"))
+            #expect(metric.name.wholeMatch(of: /[a-z][a-z0-9_]*/) != nil)
+            #expect(!metric.help.isEmpty)
+            #expect(!metric.help.contains("\n"))
             #expect((metric.kind == .counter) == metric.name.hasSuffix("_total"), "\(metric.name)")
         }
         #expect(Set(Metric.all.map(\.name)).count == Metric.all.count)
@@ -63,7 +65,8 @@ import PeerCacheTestTraits
             let reads = ["near", "own", "peer"].compactMap { samples.values["peercache_hits_total{\(label),served=\"\($0)\"}"] }
             let reasons = MissReason.allCases.map(\.rawValue) + ["unknown"]
             let misses = reasons.compactMap { samples.values["peercache_misses_total{\(label),reason=\"\($0)\"}"] }.reduce(0, +)
-            #expect(reads.count == 3 && reads.reduce(misses, +) == 50)
+            #expect(reads.count == 3)
+            #expect(reads.reduce(misses, +) == 50)
             // Near-cache hits are not timed. There were none here, because each key was read once.
             let timed = "peercache_operation_duration_seconds"
             #expect(samples.values["\(timed)_count{\(label),op=\"get\"}"] == 50)
@@ -152,7 +155,8 @@ import PeerCacheTestTraits
             func sum(_ path: KeyPath<PeerSnapshot.Cache, UInt64>) -> UInt64 {
                 peers.reduce(0) { $0 + ($1.snapshot().caches["pages"]?[keyPath: path] ?? 0) }
             }
-            #expect(sum(\.misses) == 40 && sum(\.ownHits) + sum(\.peerHits) == 0)
+            #expect(sum(\.misses) == 40)
+            #expect(sum(\.ownHits) + sum(\.peerHits) == 0)
             #expect(sum(\.loads) == 40)
             _ = try await caches[0].getOrLoad(1) { nil }
             #expect(sum(\.misses) == 40)
@@ -189,7 +193,8 @@ import PeerCacheTestTraits
             try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady } }
             #expect(try await strict.getMany([1]) == [1: 1])
             let reads = strict.untyped.metrics.operations.reading(.getMany)
-            #expect(reads.count == 1 && reads.nanoseconds >= 30_000_000, "the duration includes the load")
+            #expect(reads.count == 1, "the duration includes the load")
+            #expect(reads.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]
             for key in 0..<8 {
                 try await fast.set(key, key)
@@ -210,7 +215,8 @@ import PeerCacheTestTraits
         }
         histograms.record(.get, nanoseconds: 60_000_000_000)
         let sets = histograms.reading(.set)
-        #expect(sets.count == 1000 && sets.nanoseconds == 500_500_000)
+        #expect(sets.count == 1000)
+        #expect(sets.nanoseconds == 500_500_000)
         #expect(sets.counts.prefix(5) == [100, 150, 250, 500, 0])
         #expect(sets.counts.quantile(0.5, buckets) == 500_000)
         #expect(sets.counts.quantile(0.99, buckets) == 990_000)

@@ -45,7 +45,9 @@ import PeerCacheTestTraits
                 try await first.update(key) { $0? += "!" }
             }
             let found = try await first.getMany(0..<90)
-            #expect(found.count == 60 && found[35] == "v35!" && found[80] == "v80")
+            #expect(found.count == 60)
+            #expect(found[35] == "v35!")
+            #expect(found[80] == "v80")
             // A peer that registers the cache later sees the same values.
             let second = cache(peers[1])
             for key in 0..<90 {
@@ -295,7 +297,8 @@ import PeerCacheTestTraits
             )
             #expect(hosting.host(right) != nil)
             #expect(hosting.host(right) == nil, "the cache is already hosted")
-            #expect(peer.engine.caches.all.count == 1 && peer.engine.caches.firstError == nil)
+            #expect(peer.engine.caches.all.count == 1)
+            #expect(peer.engine.caches.firstError == nil)
         }
     }
 }

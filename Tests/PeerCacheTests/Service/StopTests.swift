@@ -159,7 +159,8 @@ import PeerCacheTestTraits
             run.cancel()
             try await run.value
             let line = log.lines.first { $0.hasPrefix("warning Cache peer has left") }
-            #expect(line?.contains(" \(count) unreplicated values") == true && line?.contains("stop()") == true, "\(log.lines)")
+            #expect(line?.contains(" \(count) unreplicated values") == true, "\(log.lines)")
+            #expect(line?.contains("stop()") == true, "\(log.lines)")
         }
     }
 

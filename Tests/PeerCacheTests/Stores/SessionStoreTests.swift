@@ -20,7 +20,8 @@ import Testing
             for user in 0..<30 {
                 ids.append(try await stores[0].create(user))
             }
-            #expect(Set(ids).count == 30 && ids.allSatisfy { $0.count == 64 && $0.allSatisfy(\.isHexDigit) })
+            #expect(Set(ids).count == 30)
+            #expect(ids.allSatisfy { $0.count == 64 && $0.allSatisfy(\.isHexDigit) })
             try await cluster.kill(cluster.peers[0])
             for (user, id) in ids.enumerated() {
                 #expect(try await stores[1 + user % 2].get(id) == user)
@@ -39,7 +40,8 @@ import Testing
                 keys = keys + page.keys
                 cursor = page.next
             }
-            #expect(keys.count == 1 && !keys.contains { String(decoding: $0, as: UTF8.self).contains(id) })
+            #expect(keys.count == 1)
+            #expect(!keys.contains { String(decoding: $0, as: UTF8.self).contains(id) })
         }
     }
 

@@ -114,7 +114,8 @@ import Testing
     ) func wrongSizesCloseTheConnection(announced: UInt64, sent: Int) async throws {
         try await TransportFixture.run { bench in
             let (answers, isClosed) = try await answers(bench, to: [announcement(1, bytes: announced), chunk(1, count: sent)], count: 1)
-            #expect(answers.isEmpty && isClosed)
+            #expect(answers.isEmpty)
+            #expect(isClosed)
             #expect(try await eventually { bench.transport.counts.framesRefused == 1 })
             #expect(bench.handler.requests == 0)
         }

@@ -39,16 +39,19 @@ import Testing
         // Links of 10 and 1 Gbit/s with negligible latency.
         for each in [200_000, 2_000_000] as [Int64] {
             let (share, size) = run(each: each, delay: 50_000)
-            #expect(share > 0.75 && size <= 2)
+            #expect(share > 0.75)
+            #expect(size <= 2)
         }
     }
 
     @Test func windowGrowsOnHighLatencyLink() {
         let (near, size) = run(each: 200_000, delay: 1_000_000)
-        #expect(near > 0.9 && (5...9).contains(size))
+        #expect(near > 0.9)
+        #expect((5...9).contains(size))
         // The window is limited to 24 chunks.
         let (far, most) = run(each: 200_000, delay: 50_000_000)
-        #expect(far > 0.07 && most == ChunkWindow.sizeMax)
+        #expect(far > 0.07)
+        #expect(most == ChunkWindow.sizeMax)
     }
 
     @Test func shortChunksDoNotShrinkWindow() {
@@ -121,7 +124,8 @@ import Testing
         window.acknowledged(-1, at: 2)
         #expect(window.size == 1)
         window.sent(at: .max)
-        #expect(!window.isOpen && window.waitingSince == .max)
+        #expect(!window.isOpen)
+        #expect(window.waitingSince == .max)
         window.acknowledged(.max, at: .min + 1)  // The clock has gone backwards.
         #expect(window.isOpen)
     }
@@ -168,7 +172,8 @@ import Testing
                     false
                 }
             }
-            #expect(!between.isEmpty && !between.contains(where: isChunk))
+            #expect(!between.isEmpty)
+            #expect(!between.contains(where: isChunk))
             #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) })
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
             peer.closeBothWays()
@@ -183,7 +188,8 @@ import Testing
                 send(2 * WireLimits.chunkBytes, on: connection)
             }
             let ids = try await readChunks(6, of: peer) { id, _ in id }
-            #expect(ids.count == 6 && ids == ids.sorted())
+            #expect(ids.count == 6)
+            #expect(ids == ids.sorted())
             peer.closeBothWays()
         }
     }

@@ -55,7 +55,8 @@ import PeerCacheTestTraits
         let used = try await cpuSeconds(of: group.next()) - begin
         _ = try setLimit(before)
         #expect(isWarned)
-        #expect(warnings().count == 1 && warnings()[0].contains(" \(free + 1) open files"), "\(lines.all)")
+        #expect(warnings().count == 1, "\(lines.all)")
+        #expect(warnings()[0].contains(" \(free + 1) open files"), "\(lines.all)")
         #expect(used < 0.1, "the event loop was busy for \(used) of 1 s")
         let connected = UncheckedBox(try peer.get())
         #expect(try await RawPeer.blocking { connected.value.write(introduction) && connected.value.readAnswer() })

@@ -64,7 +64,8 @@ import Testing
         try await run { bench in
             let peer = try #require(try await peer(bench, windowBytes: 65_536))
             let connection = try await bench.connection(to: id)
-            #expect(!connection.isPlain && bench.transport.directory.plainCount == 0)
+            #expect(!connection.isPlain)
+            #expect(bench.transport.directory.plainCount == 0)
             let marker = "nobody may read this"
             let calls = 100
             let small = Array(String(repeating: marker, count: 750).utf8)
@@ -125,12 +126,15 @@ import Testing
                 }
                 return received
             }
-            #expect(received.calls == calls && received.pings == 20 && received.chunkBytes == large.count)
+            #expect(received.calls == calls)
+            #expect(received.pings == 20)
+            #expect(received.chunkBytes == large.count)
             connection.close(.idle)
             let last = try await RawPeer.blocking { peer.value.readAll() }
             #expect(last.last == .goodbye(.idle))
             #expect(peer.value.recorded.count > calls * small.count + large.count)
-            #expect(!Self.contains(peer.value.recorded, marker) && !Self.contains(peer.value.recorded, "127.0.0.1"))
+            #expect(!Self.contains(peer.value.recorded, marker))
+            #expect(!Self.contains(peer.value.recorded, "127.0.0.1"))
         }
     }
 
@@ -142,7 +146,8 @@ import Testing
             // warning too, but Swift 6.2 does not support it.
             weak var sealer: FrameSealer?
             sealer = try await bench.connection(to: id).sealer
-            #expect(peer != nil && sealer != nil)
+            #expect(peer != nil)
+            #expect(sealer != nil)
             peer = nil
             #expect(try await eventually { sealer == nil })
         }
@@ -193,7 +198,9 @@ import Testing
                     }
                 return peer.write(bytes) && peer.readAll().last == .goodbye(.protocolError)
             }
-            #expect(isCut && bench.handler.requests == 1 && bench.transport.counts.framesRefused == 1)
+            #expect(isCut)
+            #expect(bench.handler.requests == 1)
+            #expect(bench.transport.counts.framesRefused == 1)
             #expect(try await eventually { connection.requestsInFlight == 0 && bench.transport.directory.connection(to: id) == nil })
         }
     }

@@ -111,7 +111,8 @@ import Testing
                 return sequences
             }
             // The dropped messages may include the transport's own gossip.
-            #expect((1...50).contains(received.count) && received == (0..<received.count).map { UInt64(101 - received.count + $0) })
+            #expect((1...50).contains(received.count))
+            #expect(received == (0..<received.count).map { UInt64(101 - received.count + $0) })
             peer.closeBothWays()
         }
     }

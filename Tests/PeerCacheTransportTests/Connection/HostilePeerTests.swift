@@ -94,7 +94,8 @@ import Testing
                 }
                 #expect(answers.count == 30)
                 #expect(answers.allSatisfy { $0.value == .ok || $0.value == .overloaded && !$0.key.isMultiple(of: 3) })
-                #expect(answers.values.contains(.overloaded) && answers[1] == .ok)
+                #expect(answers.values.contains(.overloaded))
+                #expect(answers[1] == .ok)
             }
         }
     }

@@ -26,7 +26,8 @@ import Testing
 
     @Test func smallItemsShareAFrame() throws {
         var frames = OutboundFrames()
-        #expect(frames.isEmpty && frames.byteCount == 0)
+        #expect(frames.isEmpty)
+        #expect(frames.byteCount == 0)
         frames.append(cancel: 1)
         frames.append(WireResponse(id: 2, status: .absent))
         frames.append(Goodbye.idle)
@@ -36,7 +37,8 @@ import Testing
         let clock = sent[0].withUnsafeBytes { WireDecoder.clock(of: $0) }
         #expect(clock == 77)
         #expect(try decoded(sent) == [.response(OwnedResponse(id: 2, status: .absent)), .cancel(id: 1), .goodbye(.idle)])
-        #expect(frames.isEmpty && frames.byteCount == 0)
+        #expect(frames.isEmpty)
+        #expect(frames.byteCount == 0)
         let emptyFrame = frames.take(hlc: 78)
         #expect(emptyFrame.readableBytes == 0)
     }

@@ -39,7 +39,8 @@ private final class Bench<Waiter> {
         #expect(first != 0)
         #expect(table.take(first) == "a")
         let second = try #require(table.insert("b"))
-        #expect(second != first && UInt32(truncatingIfNeeded: second) == UInt32(truncatingIfNeeded: first))
+        #expect(second != first)
+        #expect(UInt32(truncatingIfNeeded: second) == UInt32(truncatingIfNeeded: first))
         #expect(table.take(first) == nil)
         #expect(table.take(second) == "b")
         #expect(table.take(second) == nil)
@@ -66,14 +67,16 @@ private final class Bench<Waiter> {
 
     @Test func requestsExpireByDeadlineOrSendTime() {
         let table = Bench<String>(countMax: 8)
-        #expect(table.insert("early", now: 0, deadline: 50) != nil && table.insert("late", now: 20, deadline: 500) != nil)
+        #expect(table.insert("early", now: 0, deadline: 50) != nil)
+        #expect(table.insert("late", now: 20, deadline: 500) != nil)
         #expect(table.takeExpired(now: 49).isEmpty)
         #expect(table.takeExpired(now: 50).map(\.waiter) == ["early"])
         #expect(table.takeExpired(now: 60, sentBefore: 20).isEmpty)
         #expect(table.takeExpired(now: 60, sentBefore: 21).map(\.waiter) == ["late"])
         #expect(table.insert("last") != nil)
         #expect(table.takeAll() == ["last"])
-        #expect(table.count == 0 && table.takeAll().isEmpty)
+        #expect(table.count == 0)
+        #expect(table.takeAll().isEmpty)
     }
 
     @Test func silenceExpiresOnlyRequestsWithALimit() {
@@ -84,8 +87,10 @@ private final class Bench<Waiter> {
         let withoutProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min)
         let withProbe = table.takeExpired(nowNanoseconds: 200, sentBefore: .min, silence: .init(lastReceived: 0, probedAt: 110))
         let stillNeedsProbe = table.needsProbe(lastReceived: 0, now: 200)
-        #expect(needsProbe && !stillNeedsProbe)
-        #expect(withoutProbe.isEmpty && withProbe.map(\.waiter) == ["limited"])
+        #expect(needsProbe)
+        #expect(!stillNeedsProbe)
+        #expect(withoutProbe.isEmpty)
+        #expect(withProbe.map(\.waiter) == ["limited"])
     }
 
     @Test(arguments: Seeds.sweep(1...50)) func matchesReferenceModel(seed: UInt64) {
@@ -102,7 +107,9 @@ private final class Bench<Waiter> {
                 let id = table.insert(step, now: now, deadline: deadline)
                 #expect((id == nil) == (model.count == 16), "PEERCACHE_SEED=\(seed), step \(step)")
                 guard let id else { continue }
-                #expect(id != 0 && model[id] == nil && !finished.contains(id), "PEERCACHE_SEED=\(seed), step \(step)")
+                #expect(id != 0, "PEERCACHE_SEED=\(seed), step \(step)")
+                #expect(model[id] == nil, "PEERCACHE_SEED=\(seed), step \(step)")
+                #expect(!finished.contains(id), "PEERCACHE_SEED=\(seed), step \(step)")
                 model[id] = (step, deadline)
             case 3, 4:
                 let id = random.next() % 4 == 0 ? finished.randomElement(using: &random) : known

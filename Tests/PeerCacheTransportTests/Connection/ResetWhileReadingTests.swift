@@ -39,7 +39,8 @@ import Testing
                 isReset.signal()
                 #expect(try await eventually { bench.handler.closed > closed })
                 let ids = seen.withLock { $0 }
-                #expect(ids.count >= 32 && ids.elementsEqual(frames.joined().prefix(ids.count)), "round \(round)")
+                #expect(ids.count >= 32, "round \(round)")
+                #expect(ids.elementsEqual(frames.joined().prefix(ids.count)), "round \(round)")
             }
         }
     }

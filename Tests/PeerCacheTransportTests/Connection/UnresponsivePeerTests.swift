@@ -67,10 +67,8 @@ import Testing
             let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
                 isSent.withLock { $0 = true }
             }
-            #expect(
-                refused.map(\.status) == .failure(.timedOut) && !isSent.withLock(\.self),
-                "the probe has been unanswered for longer than the limit"
-            )
+            #expect(refused.map(\.status) == .failure(.timedOut), "the probe has been unanswered for longer than the limit")
+            #expect(!isSent.withLock { $0 }, "the probe has been unanswered for longer than the limit")
             peer.closeBothWays()
         }
     }

@@ -65,7 +65,9 @@ private final class Bench {
         frame.copyBytes(from: [0, 0, 0, 0])
         defer { frame.deallocate() }
         stored?.withRequest(value: ByteBuffer()) {
-            #expect($0.cache.elementsEqual([1]) && $0.key.elementsEqual([2]) && $0.trace.elementsEqual([3, 4]))
+            #expect($0.cache.elementsEqual([1]))
+            #expect($0.key.elementsEqual([2]))
+            #expect($0.trace.elementsEqual([3, 4]))
         }
     }
 
@@ -84,7 +86,9 @@ private final class Bench {
         #expect(value == ByteBuffer(bytes: [1, 2, 3]))
         stored.withRequest(value: value) { request in
             #expect(OwnedMessage(.request(request)) != .cancel(id: 0))
-            #expect(request.key.elementsEqual([1, 2]) && request.cache.elementsEqual([3]) && request.value.elementsEqual([1, 2, 3]))
+            #expect(request.key.elementsEqual([1, 2]))
+            #expect(request.cache.elementsEqual([3]))
+            #expect(request.value.elementsEqual([1, 2, 3]))
             #expect(request.chunkedBytes == 0)
         }
         // The value is complete, so further chunks are ignored.
@@ -165,8 +169,10 @@ private final class Bench {
     /// response.
     @Test func cancelKeepsReplicatedWritesAndResponses() throws {
         let assembly = Bench(limits)
-        #expect(assembly.begin(1, request(.apply), bytes: 1) && assembly.begin(2, response, bytes: 1))
-        #expect(assembly.begin(3, request, bytes: 1) && assembly.begin(4, request, bytes: 1))
+        #expect(assembly.begin(1, request(.apply), bytes: 1))
+        #expect(assembly.begin(2, response, bytes: 1))
+        #expect(assembly.begin(3, request, bytes: 1))
+        #expect(assembly.begin(4, request, bytes: 1))
         for id in 1...3 as ClosedRange<UInt64> {
             assembly.cancel(id)
         }

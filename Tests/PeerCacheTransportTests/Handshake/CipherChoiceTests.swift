@@ -32,7 +32,8 @@ import PeerCacheTestTraits
             changeHello: { offer ? $0.replacing(13..<14, with: [0]) : $0 },
             changeAnswer: { choice ? $0.replacing(3..<4, with: [0]) : $0 }
         )
-        #expect(exchange.failedOnBothSides && exchange.dialerError == (offer ? .refused(.version) : .malformed))
+        #expect(exchange.failedOnBothSides)
+        #expect(exchange.dialerError == (offer ? .refused(.version) : .malformed))
     }
 
     @Test func insecureHandshakeOffersNoCipher() {
@@ -40,7 +41,10 @@ import PeerCacheTestTraits
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure))
         )
-        #expect(exchange.hello[13] == 0 && exchange.answer[3] == 0 && exchange.listenerResult != nil)
-        #expect(exchange.dialerResult != nil && exchange.dialerResult?.frameCipher(isDialer: true) == nil)
+        #expect(exchange.hello[13] == 0)
+        #expect(exchange.answer[3] == 0)
+        #expect(exchange.listenerResult != nil)
+        #expect(exchange.dialerResult != nil)
+        #expect(exchange.dialerResult?.frameCipher(isDialer: true) == nil)
     }
 }

@@ -134,7 +134,8 @@ import PeerCacheTestTraits
             splitter.push(sealed)
             payloads.append(try splitter.next().flatMap { address($0) })
         }
-        #expect(payloads[0] != nil && Set(payloads).count == 1)
+        #expect(payloads[0] != nil)
+        #expect(Set(payloads).count == 1)
     }
 
     /// Collects blocks in the order of their frame numbers.

@@ -43,7 +43,8 @@ import PeerCacheTestTraits
                 }
             }
         }
-        #expect(decoderCalls == 0 && dialerAccepted == 0, "seed \(seed)")
+        #expect(decoderCalls == 0, "seed \(seed)")
+        #expect(dialerAccepted == 0, "seed \(seed)")
         #expect(answers >= Self.rounds / 32)
     }
 
@@ -72,7 +73,8 @@ import PeerCacheTestTraits
         #expect(recorded.listenerResult != nil)
         var listener = Fixture.listener(seed: 3)
         let answer = listener.answer(to: recorded.hello)  // A replayed hello is answered, but with a new nonce and key.
-        #expect(answer != nil && answer != recorded.answer)
+        #expect(answer != nil)
+        #expect(answer != recorded.answer)
         let finish = listener.errorOfFinish(recorded.finish)
         #expect(finish == .wrongProof)
         var dialer = Fixture.dialer(seed: 4)
@@ -103,13 +105,15 @@ import PeerCacheTestTraits
     @Test func messagesFromDifferentHandshakesCannotBeMixed() {
         let other = Exchange(Fixture.dialer(seed: 11), Fixture.listener(seed: 12))
         let answer = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeAnswer: { _ in other.answer })
-        #expect(answer.failedOnBothSides && answer.dialerError == .wrongProof)
+        #expect(answer.failedOnBothSides)
+        #expect(answer.dialerError == .wrongProof)
         let proof = Exchange(
             Fixture.dialer(seed: 21),
             Fixture.listener(seed: 22),
             changeAnswer: { $0.replacing(96..<128, with: other.answer[96...]) }
         )
-        #expect(proof.failedOnBothSides && proof.dialerError == .wrongProof)
+        #expect(proof.failedOnBothSides)
+        #expect(proof.dialerError == .wrongProof)
         let finish = Exchange(Fixture.dialer(seed: 21), Fixture.listener(seed: 22), changeFinish: { _ in other.finish })
         #expect(finish.listenerError == .wrongProof)
         // An attacker who relays a peer's answer cannot change the ID in it.
@@ -124,7 +128,8 @@ import PeerCacheTestTraits
     @Test func versionDowngradeFails() {
         let versions: ([UInt8]) -> [UInt8] = { $0.replacing(10..<12, with: [0, 1]) }
         let version = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: versions)
-        #expect(version.failedOnBothSides && version.dialerError == .wrongProof)
+        #expect(version.failedOnBothSides)
+        #expect(version.dialerError == .wrongProof)
         let both = Exchange(
             Fixture.dialer(),
             Fixture.listener(),
@@ -158,9 +163,11 @@ import PeerCacheTestTraits
     @Test(arguments: lowOrderPoints)
     func lowOrderPointsAreRefused(point: [UInt8]) {
         let hello = Exchange(Fixture.dialer(), Fixture.listener(), changeHello: { $0.replacing(64..<96, with: point) })
-        #expect(hello.listenerError == .lowOrderPoint && hello.failedOnBothSides)
+        #expect(hello.listenerError == .lowOrderPoint)
+        #expect(hello.failedOnBothSides)
         let answer = Exchange(Fixture.dialer(), Fixture.listener(), changeAnswer: { $0.replacing(48..<80, with: point) })
-        #expect(answer.dialerError == .lowOrderPoint && answer.failedOnBothSides)
+        #expect(answer.dialerError == .lowOrderPoint)
+        #expect(answer.failedOnBothSides)
     }
 
     @Test func everyFlippedBitFails() {
@@ -188,7 +195,8 @@ import PeerCacheTestTraits
     @Test func ownIDIsAuthenticatedLikeAnyOther() {
         let own = Fixture.configuration(Fixture.dialerID)
         let duplicate = Exchange(Fixture.dialer(), Fixture.listener(own))
-        #expect(duplicate.dialerResult?.peer == Fixture.dialerID && duplicate.listenerResult?.peer == Fixture.dialerID)
+        #expect(duplicate.dialerResult?.peer == Fixture.dialerID)
+        #expect(duplicate.listenerResult?.peer == Fixture.dialerID)
         let tampered = Exchange(Fixture.dialer(), Fixture.listener(own), changeFinish: { $0.flipping(bit: 1) })
         #expect(tampered.listenerError == .wrongProof)
         let impostor = Exchange(
@@ -196,7 +204,8 @@ import PeerCacheTestTraits
             Fixture.listener(),
             changeAnswer: { $0.replacing(80..<96, with: Fixture.dialer().hello[96..<112]) }
         )
-        #expect(impostor.failedOnBothSides && impostor.dialerError == .wrongProof)
+        #expect(impostor.failedOnBothSides)
+        #expect(impostor.dialerError == .wrongProof)
     }
 }
 

@@ -24,7 +24,8 @@ import PeerCacheTestTraits
         let counter = EntropyCounter()
         let listener = ListenerHandshake(Fixture.configuration(Fixture.listenerID), entropy: counter.source)
         let exchange = Exchange(Fixture.dialer(refused.dialer), listener)
-        #expect(exchange.refusal == refused.refusal && exchange.dialerError == .refused(refused.refusal))
+        #expect(exchange.refusal == refused.refusal)
+        #expect(exchange.dialerError == .refused(refused.refusal))
         #expect(exchange.answer == [refused.refusal.rawValue] + [UInt8](repeating: 0, count: 127))
         #expect(counter.count == 0)
         #expect(listener.refusal(of: exchange.hello) == .refuse(exchange.answer, refused.refusal))
@@ -46,7 +47,8 @@ import PeerCacheTestTraits
         let secret = Fixture.configuration(Fixture.dialerID)
         let open = Fixture.configuration(Fixture.listenerID, .insecure)
         let dialsOpen = Exchange(Fixture.dialer(secret), Fixture.listener(open))
-        #expect(dialsOpen.failedOnBothSides && dialsOpen.refusal == .secret)
+        #expect(dialsOpen.failedOnBothSides)
+        #expect(dialsOpen.refusal == .secret)
         // The handshake still fails if an attacker on the network rewrites the key IDs, the cluster tags and the ciphers.
         let secretIDs = Array(Fixture.dialer(secret).hello[16..<32])
         let openIDs = Array(Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)).hello[16..<32])
@@ -56,14 +58,16 @@ import PeerCacheTestTraits
             changeHello: { $0.replacing(16..<32, with: openIDs).replacing(64..<96, with: [UInt8](repeating: 0, count: 32)) },
             changeAnswer: { $0.replacing(8..<16, with: secretIDs[..<8]).replacing(3..<4, with: [1]) }
         )
-        #expect(downgraded.failedOnBothSides && downgraded.dialerError == .lowOrderPoint)
+        #expect(downgraded.failedOnBothSides)
+        #expect(downgraded.dialerError == .lowOrderPoint)
         let upgraded = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID)),
             changeHello: { $0.replacing(16..<32, with: secretIDs).replacing(13..<14, with: [1]) },
             changeAnswer: { $0.replacing(8..<16, with: openIDs[..<8]) }
         )
-        #expect(upgraded.failedOnBothSides && upgraded.listenerError == .lowOrderPoint)
+        #expect(upgraded.failedOnBothSides)
+        #expect(upgraded.listenerError == .lowOrderPoint)
     }
 
     @Test func malformedMessagesCloseWithoutResponse() {
@@ -92,7 +96,8 @@ import PeerCacheTestTraits
                     Fixture.dialer(Fixture.configuration(Fixture.dialerID, dialer)),
                     Fixture.listener(Fixture.configuration(Fixture.listenerID, listener))
                 )
-                #expect(exchange.dialerResult != nil && exchange.listenerResult != nil)
+                #expect(exchange.dialerResult != nil)
+                #expect(exchange.listenerResult != nil)
             }
         }
         let skipped = Exchange(
@@ -128,7 +133,8 @@ import PeerCacheTestTraits
         let reference = hash("k", users.hashSecret(cache: "users"))
         #expect(reference != hash("k", users.hashSecret(cache: "orders")))
         for other in others {
-            #expect(other.fingerprint != users.fingerprint && hash("k", other.hashSecret(cache: "users")) != reference)
+            #expect(other.fingerprint != users.fingerprint)
+            #expect(hash("k", other.hashSecret(cache: "users")) != reference)
         }
     }
 
@@ -138,7 +144,8 @@ import PeerCacheTestTraits
 
     @Test func shortSecretsAndInvalidSettingsThrow() {
         let error = #expect(throws: SecurityConfigurationError.self) { try ClusterSecret("fifteen letters") }
-        #expect(error?.message.contains("15 bytes") == true && error?.message.contains("letters") == false)
+        #expect(error?.message.contains("15 bytes") == true)
+        #expect(error?.message.contains("letters") == false)
         #expect(throws: Never.self) { try ClusterSecret("sixteen letters!") }
         #expect(throws: SecurityConfigurationError.self) {
             try KeyRing(current: Fixture.oldSecret, accepting: [ClusterSecret](repeating: Fixture.newSecret, count: 4))
@@ -169,8 +176,11 @@ import PeerCacheTestTraits
             var dumped = ""
             dump(subject, to: &dumped)
             for shown in ["\(subject)", String(reflecting: subject), dumped] {
-                #expect(!shown.contains(text) && !shown.contains(listing) && !shown.contains(derived))
-                #expect(!shown.contains("SecureBytes") && !shown.contains("PrivateKey"))
+                #expect(!shown.contains(text))
+                #expect(!shown.contains(listing))
+                #expect(!shown.contains(derived))
+                #expect(!shown.contains("SecureBytes"))
+                #expect(!shown.contains("PrivateKey"))
             }
         }
     }

@@ -12,16 +12,22 @@ import PeerCacheTestTraits
         )
         let dialer = try #require(exchange.dialerResult)
         let listener = try #require(exchange.listenerResult)
-        #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
-        #expect(dialer.role == .peer && listener.role == .observer)
-        #expect(dialer.version == 5 && listener.version == 5)
+        #expect(dialer.peer == Fixture.listenerID)
+        #expect(listener.peer == Fixture.dialerID)
+        #expect(dialer.role == .peer)
+        #expect(listener.role == .observer)
+        #expect(dialer.version == 5)
+        #expect(listener.version == 5)
         let dialerKeys = try #require(dialer.frameKeys)
         let listenerKeys = try #require(listener.frameKeys)
         let forward = dialerKeys.dialerToListener.testBytes
         let back = dialerKeys.listenerToDialer.testBytes
-        #expect(forward == listenerKeys.dialerToListener.testBytes && back == listenerKeys.listenerToDialer.testBytes)
-        #expect(forward != back && forward.count == 32)
-        #expect(exchange.hello.count == HandshakeSize.hello && exchange.answer.count == HandshakeSize.answer)
+        #expect(forward == listenerKeys.dialerToListener.testBytes)
+        #expect(back == listenerKeys.listenerToDialer.testBytes)
+        #expect(forward != back)
+        #expect(forward.count == 32)
+        #expect(exchange.hello.count == HandshakeSize.hello)
+        #expect(exchange.answer.count == HandshakeSize.answer)
         #expect(exchange.finish.count == HandshakeSize.finish)
     }
 
@@ -30,7 +36,8 @@ import PeerCacheTestTraits
         let first = DialerHandshake(configuration, expecting: nil).hello
         let second = DialerHandshake(configuration, expecting: nil).hello
         #expect(first[..<32] == second[..<32])
-        #expect(first[32..<64] != second[32..<64] && first[64..<96] != second[64..<96])
+        #expect(first[32..<64] != second[32..<64])
+        #expect(first[64..<96] != second[64..<96])
         let listener = ListenerHandshake(Fixture.configuration(Fixture.listenerID))
         #expect(Exchange(DialerHandshake(configuration, expecting: nil), listener).listenerResult != nil)
     }
@@ -39,7 +46,8 @@ import PeerCacheTestTraits
         let exchange = Exchange(Fixture.dialer(expecting: PeerID(high: 7, low: 7)), Fixture.listener())
         let dialer = try #require(exchange.dialerResult)
         let listener = try #require(exchange.listenerResult)
-        #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
+        #expect(dialer.peer == Fixture.listenerID)
+        #expect(listener.peer == Fixture.dialerID)
     }
 
     @Test(
@@ -53,7 +61,8 @@ import PeerCacheTestTraits
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, versions: dialer)),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, versions: listener))
         )
-        #expect(exchange.dialerResult?.version == expected && exchange.listenerResult?.version == expected)
+        #expect(exchange.dialerResult?.version == expected)
+        #expect(exchange.listenerResult?.version == expected)
         #expect(exchange.refusal == (expected == nil ? .version : nil))
     }
 
@@ -64,10 +73,13 @@ import PeerCacheTestTraits
         )
         let dialer = try #require(exchange.dialerResult)
         let listener = try #require(exchange.listenerResult)
-        #expect(dialer.peer == Fixture.listenerID && listener.peer == Fixture.dialerID)
-        #expect(dialer.frameKeys == nil && listener.frameKeys == nil)
+        #expect(dialer.peer == Fixture.listenerID)
+        #expect(listener.peer == Fixture.dialerID)
+        #expect(dialer.frameKeys == nil)
+        #expect(listener.frameKeys == nil)
         #expect(exchange.finish == [UInt8](repeating: 0, count: 32))
-        #expect(exchange.hello[64..<96].allSatisfy { $0 == 0 } && exchange.answer[96...].allSatisfy { $0 == 0 })
+        #expect(exchange.hello[64..<96].allSatisfy { $0 == 0 })
+        #expect(exchange.answer[96...].allSatisfy { $0 == 0 })
         let otherCluster = Exchange(
             Fixture.dialer(Fixture.configuration(Fixture.dialerID, .insecure, cluster: "shop2")),
             Fixture.listener(Fixture.configuration(Fixture.listenerID, .insecure))
@@ -102,6 +114,7 @@ import PeerCacheTestTraits
         let finish = (try? dialer.handle(answer: answer))?.finish ?? []
         let afterwards = listener.errorOfFinish(finish)
         let again = dialer.errorOfAnswer(answer)
-        #expect(afterwards == .outOfOrder && again == .outOfOrder)
+        #expect(afterwards == .outOfOrder)
+        #expect(again == .outOfOrder)
     }
 }

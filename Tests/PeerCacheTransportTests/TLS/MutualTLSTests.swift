@@ -76,7 +76,9 @@ import PeerCacheTestTraits
             let connection = try await dialer.connection(to: Self.listener)
             let marker = "nobody may read this"
             _ = try await listener.connection(to: Self.dialer)
-            #expect(!connection.isPlain && dialer.transport.directory.plainCount == 0 && listener.transport.directory.plainCount == 0)
+            #expect(!connection.isPlain)
+            #expect(dialer.transport.directory.plainCount == 0)
+            #expect(listener.transport.directory.plainCount == 0)
             let values = [10, 1_000, 50_000].map { Array(String(repeating: marker, count: $0).utf8) }
             for value in values {
                 let answer = await call(connection, sending: value)
@@ -163,7 +165,8 @@ import PeerCacheTestTraits
             _ in
             let isReported = try await eventually { dialer.evidence.contains(.foreign(reason)) }
             #expect(isReported, "\(dialer.evidence)")
-            #expect(dialer.transport.counts.connectionsOpened == 0 && listener.transport.counts.connectionsOpened == 0)
+            #expect(dialer.transport.counts.connectionsOpened == 0)
+            #expect(listener.transport.counts.connectionsOpened == 0)
         }
     }
 

@@ -95,7 +95,8 @@ import Testing
             try await expectConvergedViews(members, "the views converge again")
             print("SIGSTOP for 8 s: views converged \(milliseconds(secondsNow - begin)) after SIGCONT")
             for line in members.flatMap(\.all) where line.kind == "dead" {
-                #expect(line.peer == stopped.id && line.detail != "crashed")
+                #expect(line.peer == stopped.id)
+                #expect(line.detail != "crashed")
             }
         }
     }
@@ -111,7 +112,8 @@ import Testing
             defer { members[2].end() }
             try await expectConvergedViews(members, "the new process replaces the old one")
             print("restart on the same port: views converged after \(milliseconds(secondsNow - begin))")
-            #expect(members[2].id != old && members[2].address == port)
+            #expect(members[2].id != old)
+            #expect(members[2].address == port)
         }
     }
 }

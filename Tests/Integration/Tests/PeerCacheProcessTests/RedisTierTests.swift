@@ -294,7 +294,8 @@ import Testing
             let removed = (0..<count).filter { $0 % 10 == 0 && replies[$0] != .null }
             let found = (0..<count).filter { $0 % 10 != 0 && replies[$0] == .bytes(Array("value \($0)".utf8)) }
             print("\(found.count) of \(count - count / 10) values were there after all peers had been killed")
-            #expect(removed.isEmpty && found.count * 100 >= (count - count / 10) * 99)
+            #expect(removed.isEmpty)
+            #expect(found.count * 100 >= (count - count / 10) * 99)
         }
     }
 

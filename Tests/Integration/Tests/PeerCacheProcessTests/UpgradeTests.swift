@@ -92,15 +92,15 @@ struct UpgradeTests {
                 ["HSET", "hash", "field", "1", "other", "2"], ["SET", "removed", "1"], ["DEL", "removed"], ["SET", "over", "1", "PX", "1"],
             ]
         )
+        #expect(written.count == 8, "\(written)")
         #expect(
-            written.count == 8
-                && !written.contains {
-                    if case .error = $0 {
-                        true
-                    } else {
-                        false
-                    }
-                },
+            !written.contains {
+                if case .error = $0 {
+                    true
+                } else {
+                    false
+                }
+            },
             "\(written)"
         )
         let read = try await execute(
