@@ -59,6 +59,9 @@ extension CachePeer {
     /// Whether ``run()`` has started the search for other peers.
     package var hasStarted: Bool { cluster.lifecycle.transport != nil }
 
+    /// Whether this peer has joined or founded a cluster, and is in contact with that cluster's majority.
+    package var isAuthoritative: Bool { cluster.lifecycle.isRunning && !engine.replicator.lease.hasLapsed }
+
     package var isObserver: Bool { cluster.isObserver }
 
     /// This peer's placement digest and the IDs of the members that it considers present. Peers that have converged return the same result.

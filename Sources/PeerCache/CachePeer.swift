@@ -316,6 +316,6 @@ public final class CachePeer: Service, Sendable {
 
 extension PeerID {
     static func random() -> PeerID {
-        PeerID(high: .random(in: 1 ... .max), low: .random(in: .min ... .max))
+        PeerID(high: PeerRandom.number(in: 1...UInt64.max), low: PeerRandom.number())
     }
 }

@@ -72,7 +72,7 @@ struct RemoteRegion: Sendable {
     }
 
     func probe() async -> Bool {
-        let members = cluster.routing.reachableMembers.shuffled().prefix(3)
+        let members = PeerRandom.shuffled(cluster.routing.reachableMembers).prefix(3)
         return await withTaskGroup(of: Bool.self) { group in
             for member in members {
                 group.addTask { await cluster.call(member, Message(.readClock), timeout: cluster.defaultTimeout).status != nil }

@@ -229,7 +229,7 @@ package final class Tier: Plugin {
             }
             let isNewFailure = !state.isStopped && (state.link.isUp || state.lastFailureReason != reason)
             state.lastFailureReason = reason
-            state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: .random(in: 0..<1))
+            state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: PeerRandom.fraction())
             defer {
                 state.calls = [:]
                 state.connecting = nil

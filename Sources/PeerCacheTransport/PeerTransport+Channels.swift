@@ -123,7 +123,7 @@ extension PeerTransport {
         initializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) -> EventLoopFuture<any Channel> {
         if let loop = configuration.group as? any SimulatedEventLoop {
-            return loop.connect(to: address, initializer: initializer)
+            return loop.connect(to: address, within: limit, initializer: initializer)
         }
         let bootstrap = ClientBootstrap(group: configuration.group)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)

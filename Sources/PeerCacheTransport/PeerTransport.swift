@@ -130,7 +130,7 @@ package final class PeerTransport: Sendable {
         record.started = record.hlc
         let machine: GossipMachine
         do {
-            machine = try GossipMachine(configuration.gossip, me: record, seed: .random(in: .min ... .max))
+            machine = try GossipMachine(configuration.gossip, me: record, seed: PeerRandom.number())
         } catch {
             try? await listener?.close()
             throw error

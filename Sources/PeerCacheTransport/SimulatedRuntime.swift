@@ -13,6 +13,7 @@ internal import Darwin
 package protocol SimulatedRuntime: AnyObject, Sendable {
     var monotonicNanoseconds: Int64 { get }
     var wallNanoseconds: Int64 { get }
+    func nextRandomNumber() -> UInt64
     func sleep(for duration: Duration) async throws
     /// Suspends until the simulation has run other work. The caller can then check again whether its condition holds.
     func waitForProgress() async throws
@@ -26,7 +27,7 @@ package protocol SimulatedEventLoop: EventLoop {
 
     /// Returns a listener that accepts connections once its `autoRead` option is set.
     func listen(at address: PeerAddress, childInitializer: @escaping ChannelInitializer) throws -> any Channel
-    func connect(to address: PeerAddress, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
+    func connect(to address: PeerAddress, within limit: Duration, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
     /// Pauses or resumes the event loop. A paused loop queues its work without running it, which simulates a stopped process.
     func setPaused(_ isPaused: Bool)
 }
@@ -39,9 +40,9 @@ package enum CurrentRuntime {
         return key
     }()
 
-    /// Always nil in release builds, so that reading the clock costs nothing extra.
+    /// Always nil in release builds other than the simulator's, so that reading the clock costs nothing extra.
     package static var simulated: (any SimulatedRuntime)? {
-        #if DEBUG
+        #if DEBUG || PEERCACHE_SIMULATION
         pthread_getspecific(key)?.load(as: (any SimulatedRuntime).self)
         #else
         nil
@@ -49,10 +50,11 @@ package enum CurrentRuntime {
     }
 
     package static func withSimulated(_ runtime: any SimulatedRuntime, _ body: () -> Void) {
+        let enclosing = pthread_getspecific(key)
         withUnsafePointer(to: runtime) { pointer in
             pthread_setspecific(key, pointer)
             body()
-            pthread_setspecific(key, nil)
+            pthread_setspecific(key, enclosing)
         }
     }
 }

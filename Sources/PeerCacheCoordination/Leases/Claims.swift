@@ -39,7 +39,7 @@ extension CachePeer {
     }
 
     private func acquireClaim(_ name: String, for duration: Duration) async throws -> Int64? {
-        let claimant = UInt64.random(in: .min ... .max)
+        let claimant = PeerRandom.number()
         var mayHaveWritten = false
         do {
             return try await storeClaim(name, for: duration, as: claimant, willWrite: { mayHaveWritten = true })

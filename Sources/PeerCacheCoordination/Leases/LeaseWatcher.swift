@@ -17,7 +17,7 @@ struct LeaseWatcher {
     /// Whether this instance is an observer that the application has not explicitly allowed to run the singleton.
     private let isRestricted: Bool
     /// Identifies this instance's own records.
-    let claimant = UInt64.random(in: .min ... .max)
+    let claimant = PeerRandom.number()
     private(set) var record: LeaseRecord?
     /// The peer that may still be running the work, or nil if the lease is free.
     private var holder: String?

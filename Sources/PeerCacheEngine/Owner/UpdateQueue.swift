@@ -267,7 +267,7 @@ package struct KeyLock: Sendable {
 
     /// Returns a random token. Its top bit is set, so it cannot equal the number of an update lock.
     package static func makeToken() -> UInt64 {
-        .random(in: 1 << 63...UInt64.max)
+        PeerRandom.number(in: 1 << 63...UInt64.max)
     }
 
     package func hasExpired(at now: Int64) -> Bool {

@@ -1,7 +1,7 @@
 import Foundation
 import PeerCacheTransport
 
-/// Keeps unstructured tasks on the ``TestRuntime`` that started them.
+/// Keeps unstructured tasks on the ``TestRuntime`` or the ``SimulatedProcess`` that started them.
 ///
 /// `Task {}` and `Task.detached` do not inherit a task executor preference, so they would run on the global executor, outside the test
 /// runtime. This type redirects them through Swift's hook for the global executor. Jobs that are enqueued from outside a test runtime's
@@ -19,11 +19,16 @@ enum GlobalExecutorHook {
             fatalError("This Swift runtime has no swift_task_enqueueGlobal_hook, which the simulated tests need")
         }
         hook.assumingMemoryBound(to: Hook?.self).pointee = { job, enqueueGlobally in
-            guard let runtime = CurrentRuntime.simulated as? TestRuntime, !runtime.isFinished else {
-                return enqueueGlobally(job)
-            }
             // Run the job on the generic executor, as the global executor would. The ABI represents that executor as two zero words.
-            runtime.execute { job.runSynchronously(on: unsafeBitCast((0, 0), to: UnownedSerialExecutor.self)) }
+            let work: TestRuntime.Work = { job.runSynchronously(on: unsafeBitCast((0, 0), to: UnownedSerialExecutor.self)) }
+            switch CurrentRuntime.simulated {
+            case let process as SimulatedProcess:
+                process.submitTask(work)
+            case let runtime as TestRuntime where !runtime.isFinished:
+                runtime.execute(work)
+            default:
+                enqueueGlobally(job)
+            }
         }
     }()
 }

@@ -1,9 +1,10 @@
 import NIOCore
+import PeerCacheCore
 import PeerCacheTransport
 
 /// A listener, or one end of a connection, on an ``InMemoryNetwork``.
 ///
-/// A connection delivers bytes in order after a fixed delay. It has no send buffer and is always writable, so tests of backpressure need
+/// A connection delivers bytes in order after a short delay. It has no send buffer and is always writable, so tests of backpressure need
 /// real sockets.
 ///
 /// `@unchecked Sendable` is safe: `pipeline` is set once in the initializer, and the other variables are only accessed on the event loops
@@ -18,7 +19,7 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     let allocator = ByteBufferAllocator()
     let localAddress: SocketAddress?
     let remoteAddress: SocketAddress?
-    private let loop: InMemoryEventLoop
+    let loop: InMemoryEventLoop
     private let closePromise: EventLoopPromise<Void>
     /// Nil unless this channel is a listener.
     private let childInitializer: SimulatedEventLoop.ChannelInitializer?
@@ -29,7 +30,12 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     private var unflushed: [(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)] = []
     /// The inbound events that arrived before the channel became active.
     private var unread = CircularBuffer<Inbound>()
-    private var isClosed = false
+    /// The link that carries the connection. It is empty for a listener.
+    private(set) var link: Link = []
+    /// When the last inbound event arrives, in monotonic nanoseconds. Later events must not overtake it.
+    private var lastArrival: Int64 = 0
+    private var isReset = false
+    private(set) var isClosed = false
     private(set) var isActive = false
 
     init(
@@ -51,6 +57,7 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
     var pipeline: ChannelPipeline { storedPipeline }
     var closeFuture: EventLoopFuture<Void> { closePromise.futureResult }
     var parent: (any Channel)? { nil }
+    var isListening: Bool { childInitializer != nil && !isClosed }
     var isWritable: Bool { true }
     var _channelCore: any ChannelCore { self }
 
@@ -75,7 +82,13 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
         let server = InMemoryChannel(on: loop, local: localAddress, remote: address)
         client.remote = server
         server.remote = client
-        deliver(.connection(server))
+        for channel in [client, server] {
+            channel.link = loop.link(to: clientLoop)
+            if loop.process != nil {
+                loop.runtime.network.register(channel)
+            }
+        }
+        deliver(.connection(server), from: clientLoop)
         return client
     }
 
@@ -102,14 +115,23 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
 
     // MARK: Receiving
 
-    private func deliver(_ inbound: Inbound, from source: InMemoryEventLoop? = nil) {
-        loop.runtime.schedule(at: loop.runtime.deadline(after: InMemoryNetwork.latencyNanoseconds)) {
-            self.loop.runtime.network.deliver(from: source, to: self.loop) {
-                self.loop.run {
-                    self.unread.append(inbound)
-                    self.readAll()
+    private func deliver(_ inbound: Inbound, from source: InMemoryEventLoop) {
+        let runtime = loop.runtime
+        let latency = runtime.network.drawLatency(from: source, to: loop)
+        lastArrival = max(lastArrival, runtime.deadline(after: latency.nanosecondsSaturating))
+        runtime.schedule(at: lastArrival) {
+            runtime.network.deliver(over: self.link) {
+                if !self.isReset {
+                    self.receive(inbound)
                 }
             }
+        }
+    }
+
+    private func receive(_ inbound: Inbound) {
+        loop.run {
+            self.unread.append(inbound)
+            self.readAll()
         }
     }
 
@@ -132,6 +154,26 @@ final class InMemoryChannel: Channel, @unchecked Sendable {
                 }
             }
         }
+    }
+}
+
+/// Faults.
+extension InMemoryChannel {
+    /// Discards the data that is on its way to this end, and closes this end.
+    func reset() {
+        isReset = true
+        receive(.endOfStream)
+    }
+
+    /// Delays the data that is sent to this end from now on.
+    func stall(for duration: Duration) {
+        lastArrival = max(lastArrival, loop.runtime.deadline(after: duration.nanosecondsSaturating))
+    }
+
+    /// Closes the socket without running any handler, as the operating system does after it has killed a process.
+    func abandon() {
+        isClosed = true
+        remote?.deliver(.endOfStream, from: loop)
     }
 }
 

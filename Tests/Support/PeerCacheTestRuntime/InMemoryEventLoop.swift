@@ -18,24 +18,39 @@ final class InMemoryEventLoop: SimulatedEventLoop {
     }
 
     let runtime: TestRuntime
+    /// The process that decides when this event loop's work runs. Without a process, the work runs as soon as it is ready.
+    let process: SimulatedProcess?
     private let state = Lock(State())
 
-    init(runtime: TestRuntime) {
+    init(runtime: TestRuntime, process: SimulatedProcess? = nil) {
         self.runtime = runtime
+        self.process = process
     }
 
     // MARK: Running work
 
-    var inEventLoop: Bool { CurrentRuntime.simulated === runtime && state.withLock { $0.isRunningWork } }
+    var inEventLoop: Bool { CurrentRuntime.simulated === (process ?? runtime as AnyObject) && state.withLock { $0.isRunningWork } }
 
     var now: NIODeadline { .uptimeNanoseconds(UInt64(runtime.monotonicNanoseconds)) }
 
     func execute(_ task: @escaping @Sendable () -> Void) {
-        runtime.execute { self.run(task) }
+        if process == nil {
+            runtime.execute { self.run(task) }
+        } else {
+            run(task)
+        }
     }
 
     /// Runs `work` on this event loop, or defers it if the loop is paused. Must be called on the runtime's thread.
     func run(_ work: @escaping TestRuntime.Work) {
+        if let process {
+            process.submit(to: .eventLoop) { self.runNow(work) }
+        } else {
+            runNow(work)
+        }
+    }
+
+    private func runNow(_ work: @escaping TestRuntime.Work) {
         let mayRun = state.withLock { state in
             state.isRunningWork = !state.isPaused
             if state.isPaused {
@@ -93,8 +108,13 @@ final class InMemoryEventLoop: SimulatedEventLoop {
         try runtime.network.listen(at: address, on: self, childInitializer: childInitializer)
     }
 
-    func connect(to address: PeerAddress, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel> {
-        flatSubmit { self.runtime.network.connect(to: address, on: self, initializer: initializer) }
+    func connect(to address: PeerAddress, within limit: Duration, initializer: @escaping ChannelInitializer) -> EventLoopFuture<any Channel>
+    {
+        flatSubmit { self.runtime.network.connect(to: address, on: self, within: limit, initializer: initializer) }
+    }
+
+    func link(to other: InMemoryEventLoop) -> Link {
+        [ObjectIdentifier(process ?? self as AnyObject), ObjectIdentifier(other.process ?? other as AnyObject)]
     }
 
     // MARK: Shutdown

@@ -3,21 +3,30 @@ package import NIOCore
 import PeerCacheCore
 import PeerCacheTransport
 
-/// The listeners of one ``TestRuntime``. The network behaves like a single host, so the port alone identifies a listener.
+/// The listeners and links of one ``TestRuntime``. The network behaves like a single host, so the port alone identifies a listener.
 final class InMemoryNetwork: Sendable {
     private struct State {
         var listeners: [Int: InMemoryChannel] = [:]
-        /// Tests reserve real ephemeral ports when they need an address that refuses connections. A simulated listener must not get one of
-        /// those port numbers, so simulated ports start below the system's ephemeral range.
-        var lastEphemeralPort = 10_000
-        /// The deliveries that wait for each blocked link. A link is a pair of event loops.
-        var blocked: [Set<ObjectIdentifier>: [TestRuntime.Work]] = [:]
+        var lastEphemeralPort = InMemoryNetwork.ephemeralPorts.lowerBound
+        /// The links that are not healthy.
+        var conditions: [Link: LinkCondition] = [:]
+        /// The deliveries that wait for each link that drops packets.
+        var heldDeliveries: [Link: [TestRuntime.Work]] = [:]
+        /// The connections of simulated processes, in the order in which they were made.
+        var channels: [InMemoryChannel] = []
     }
 
+    /// Tests reserve real ephemeral ports when they need an address that refuses connections. A simulated listener must not get one of
+    /// those port numbers, so simulated ports lie below the system's ephemeral range.
+    private static let ephemeralPorts = 10_000...30_000
     /// The one-way delay. Without a delay, a test that sends requests in a loop would keep the virtual clock from advancing.
-    static let latencyNanoseconds: Int64 = 200_000
+    private static let latency = Duration.microseconds(200)
+    /// How long TCP waits before it repeats an unanswered connection request.
+    private static let connectRetryInterval = Duration.seconds(1)
 
     private let state = Lock(State())
+
+    // MARK: Connecting
 
     func listen(
         at address: PeerAddress,
@@ -25,7 +34,7 @@ final class InMemoryNetwork: Sendable {
         childInitializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) throws -> any Channel {
         let port = address.port == 0 ? ephemeralPort() : Int(address.port)
-        guard state.withLock({ $0.listeners[port] == nil }) else {
+        guard state.withLock({ $0.listeners[port]?.isListening != true }) else {
             throw IOError(errnoCode: EADDRINUSE, reason: "bind")
         }
         let listener = InMemoryChannel(
@@ -34,7 +43,13 @@ final class InMemoryNetwork: Sendable {
             childInitializer: childInitializer
         )
         state.withLock { $0.listeners[port] = listener }
-        listener.closeFuture.whenComplete { _ in self.state.withLock { $0.listeners[port] = nil } }
+        listener.closeFuture.whenComplete { _ in
+            self.state.withLock { state in
+                if state.listeners[port] === listener {
+                    state.listeners[port] = nil
+                }
+            }
+        }
         return listener
     }
 
@@ -42,42 +57,106 @@ final class InMemoryNetwork: Sendable {
     func connect(
         to address: PeerAddress,
         on loop: InMemoryEventLoop,
+        within limit: Duration,
         initializer: @escaping SimulatedEventLoop.ChannelInitializer
     ) -> EventLoopFuture<any Channel> {
-        loop.scheduleTask(in: .nanoseconds(Self.latencyNanoseconds)) {}.futureResult.flatMapThrowing {
-            guard let listener = self.state.withLock({ $0.listeners[Int(address.port)] }) else {
-                throw IOError(errnoCode: ECONNREFUSED, reason: "connect")
-            }
-            return listener.makeConnection(from: try SocketAddress(ipAddress: "127.0.0.1", port: self.ephemeralPort()), on: loop)
-        }.flatMap { (channel: InMemoryChannel) in channel.activate(initializer).map { channel } }
+        let delay = loop.scheduleTask(in: TimeAmount(Self.latency)) {}
+        let connection = delay.futureResult.flatMap { self.requestConnection(to: Int(address.port), on: loop, within: limit) }
+        return connection.flatMap { channel in channel.activate(initializer).map { channel } }
     }
 
-    /// Runs `delivery` now, or when the link between the two event loops is no longer blocked.
-    func deliver(from source: InMemoryEventLoop?, to target: InMemoryEventLoop, _ delivery: @escaping TestRuntime.Work) {
-        let isBlocked = state.withLock { state in
-            guard let source, !state.blocked.isEmpty else { return false }
-            return state.blocked[[ObjectIdentifier(source), ObjectIdentifier(target)]]?.append(delivery) != nil
+    private func requestConnection(to port: Int, on loop: InMemoryEventLoop, within limit: Duration) -> EventLoopFuture<InMemoryChannel> {
+        let refusal = IOError(errnoCode: ECONNREFUSED, reason: "connect")
+        guard let listener = state.withLock({ $0.listeners[port] }) else {
+            return loop.makeFailedFuture(refusal)
         }
-        if !isBlocked {
-            delivery()
+        let condition = condition(of: loop.link(to: listener.loop))
+        // Tests without processes block a link in order to hold up a handshake, so they can still connect.
+        if condition == .dropping, loop.process != nil {
+            return repeatConnectionRequest(to: port, on: loop, within: limit)
+        }
+        guard listener.isListening, condition != .rejecting else {
+            return loop.makeFailedFuture(refusal)
+        }
+        return loop.makeCompletedFuture {
+            listener.makeConnection(from: try SocketAddress(ipAddress: "127.0.0.1", port: ephemeralPort()), on: loop)
         }
     }
 
-    fileprivate func setLink(_ link: Set<ObjectIdentifier>, isBlocked: Bool) {
-        let waiting = state.withLock { $0.blocked.removeValue(forKey: link) } ?? []
-        if isBlocked {
-            state.withLock { $0.blocked[link] = waiting }
-        } else {
-            for delivery in waiting {
-                delivery()
+    private func repeatConnectionRequest(
+        to port: Int,
+        on loop: InMemoryEventLoop,
+        within limit: Duration
+    ) -> EventLoopFuture<InMemoryChannel> {
+        let wait = min(limit, Self.connectRetryInterval)
+        return loop.flatScheduleTask(in: TimeAmount(wait)) {
+            guard wait < limit else {
+                throw ChannelError.connectTimeout(TimeAmount(limit))
             }
-        }
+            return self.requestConnection(to: port, on: loop, within: limit - wait)
+        }.futureResult
     }
 
     private func ephemeralPort() -> Int {
         state.withLock { state in
-            state.lastEphemeralPort = state.lastEphemeralPort == 30_000 ? 10_000 : state.lastEphemeralPort + 1
+            let next = state.lastEphemeralPort + 1
+            state.lastEphemeralPort = Self.ephemeralPorts.contains(next) ? next : Self.ephemeralPorts.lowerBound
             return state.lastEphemeralPort
+        }
+    }
+
+    // MARK: Delivering
+
+    /// Returns how long data that is sent now takes to arrive.
+    func drawLatency(from source: InMemoryEventLoop, to target: InMemoryEventLoop) -> Duration {
+        guard source.process != nil else { return Self.latency }
+        var jitterMax = Self.latency
+        if case .slow(let delay) = condition(of: source.link(to: target)) {
+            jitterMax += delay
+        }
+        return Self.latency + source.runtime.draw { $0.duration(upTo: jitterMax) }
+    }
+
+    /// Runs `delivery` now, or when the link no longer drops packets.
+    func deliver(over link: Link, _ delivery: @escaping TestRuntime.Work) {
+        guard condition(of: link) == .dropping else {
+            delivery()
+            return
+        }
+        state.withLock { $0.heldDeliveries[link, default: []].append(delivery) }
+    }
+
+    // MARK: Faults
+
+    private func condition(of link: Link) -> LinkCondition {
+        state.withLock { $0.conditions[link] ?? .healthy }
+    }
+
+    func setLink(_ link: Link, _ condition: LinkCondition) {
+        let held = state.withLock { state in
+            state.conditions[link] = condition == .healthy ? nil : condition
+            return state.heldDeliveries.removeValue(forKey: link) ?? []
+        }
+        for delivery in held {
+            deliver(over: link, delivery)
+        }
+    }
+
+    /// Keeps track of one end of a connection, so that faults can reach it.
+    func register(_ channel: InMemoryChannel) {
+        state.withLock { state in
+            state.channels.removeAll { $0.isClosed }
+            state.channels.append(channel)
+        }
+    }
+
+    var openChannels: [InMemoryChannel] { state.withLock { $0.channels.filter { !$0.isClosed } } }
+
+    /// Closes the sockets of a killed process. Its listeners stay registered, because they tell on which machine their ports are.
+    func closeSockets(of process: SimulatedProcess) {
+        let listeners = state.withLock { Array($0.listeners.values) }
+        for channel in openChannels + listeners where channel.loop.process === process {
+            channel.abandon()
         }
     }
 }
@@ -85,6 +164,7 @@ final class InMemoryNetwork: Sendable {
 extension TestRuntime {
     /// Blocks or unblocks the link between two peers' event loops. As with TCP, the connections stay open and the data arrives later.
     package func setLink(between first: any EventLoopGroup, and second: any EventLoopGroup, isBlocked: Bool) {
-        execute { self.network.setLink([ObjectIdentifier(first), ObjectIdentifier(second)], isBlocked: isBlocked) }
+        let link: Link = [ObjectIdentifier(first), ObjectIdentifier(second)]
+        execute { self.network.setLink(link, isBlocked ? .dropping : .healthy) }
     }
 }

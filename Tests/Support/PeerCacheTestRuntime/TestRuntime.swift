@@ -2,13 +2,16 @@ import Foundation
 import HeapModule
 import NIOCore
 import NIOPosix
-import PeerCacheCore
+package import PeerCacheCore
 package import PeerCacheTransport
 
 /// Runs a test and all of its peers on one thread, with a virtual clock and an in-memory network.
 ///
 /// The thread runs tasks and event-loop work in the order in which they became ready. When nothing is ready, the clock jumps to the next
 /// timer. A timeout therefore takes no real time, and a busy machine cannot make one expire early.
+///
+/// A runtime that has a seed is reproducible: the seed decides its random numbers, the order of the jobs of each ``SimulatedProcess``, and
+/// the delays of their packets.
 ///
 /// The runtime does not wait for other threads. Code that uses sockets, DNS, `Task.sleep` or Dispatch must be tested in real time.
 package final class TestRuntime: Sendable {
@@ -89,6 +92,8 @@ package final class TestRuntime: Sendable {
 
     /// The monotonic clock's initial reading is one day rather than zero, because some code treats a time of zero as "never".
     private static let startNanoseconds: Int64 = 86_400_000_000_000
+    /// The wall clock of a seeded runtime starts at a fixed time, in January 2027.
+    private static let seededWallStartNanoseconds: Int64 = 1_800_000_000_000_000_000
     /// How far the clock advances for each job. If jobs took no time, a task that yields in a loop would stop the clock.
     private static let jobNanoseconds: Int64 = 2_000
     /// How long `waitForProgress()` keeps waiting after the next event. The delay lets a burst of messages cause only one wake-up.
@@ -99,28 +104,55 @@ package final class TestRuntime: Sendable {
 
     let network = InMemoryNetwork()
     private let state = Lock(State())
-    private let wallStartNanoseconds = Int64(ClusterClock.wallMilliseconds) * 1_000_000
+    private let random: Lock<SplitMix64>
+    private let wallStartNanoseconds: Int64
+
+    private init(seed: UInt64, wallStartNanoseconds: Int64) {
+        random = Lock(SplitMix64(seed: seed))
+        self.wallStartNanoseconds = wallStartNanoseconds
+    }
 
     /// Runs `body`, and every task that it starts, on a new runtime.
     package static func run(_ body: @Sendable () async throws -> Void) async throws {
+        let now = Int64(ClusterClock.wallMilliseconds) * 1_000_000
+        try await TestRuntime(seed: PeerRandom.number(), wallStartNanoseconds: now).run(body)
+    }
+
+    /// Runs `body` on a new runtime whose behavior depends only on `seed`.
+    ///
+    /// The order of a dictionary differs between processes unless `SWIFT_DETERMINISTIC_HASHING` is set, so a replay needs that variable.
+    package static func run(seed: UInt64, _ body: @Sendable (TestRuntime) async throws -> Void) async throws {
+        let runtime = TestRuntime(seed: seed, wallStartNanoseconds: seededWallStartNanoseconds)
+        try await runtime.run {
+            // An executor preference takes effect at the next suspension. Until then, `body` would race with the runtime's thread.
+            await Task.yield()
+            try await body(runtime)
+        }
+    }
+
+    private func run(_ body: @Sendable () async throws -> Void) async throws {
         GlobalExecutorHook.install()
         // Threads inherit their creator's priority, so the runtime's thread must not be the one that starts the shared event loops.
         _ = MultiThreadedEventLoopGroup.singleton
-        let runtime = TestRuntime()
         var failure: (any Error)?
-        await withTaskExecutorPreference(runtime) {
+        await withTaskExecutorPreference(self) {
             do {
                 try await body()
             } catch {
                 failure = error
             }
-            await runtime.finish()
+            await finish()
         }
         // Yield to move the caller off the runtime's thread, because the runtime's clock has stopped.
         await Task.yield()
         if let failure {
             throw failure
         }
+    }
+
+    /// Passes the runtime's seeded generator to `body`.
+    package func draw<Value>(_ body: (inout SplitMix64) -> Value) -> Value {
+        random.withLock { body(&$0) }
     }
 
     /// Lets cancelled tasks and closing connections end, then stops the clock.
@@ -146,6 +178,10 @@ package final class TestRuntime: Sendable {
     @discardableResult
     func schedule(at deadline: Int64, _ work: @escaping Work) -> Timer {
         update { $0.addTimer(at: deadline, work) }
+    }
+
+    func schedule(after delay: Duration, _ work: @escaping Work) {
+        schedule(at: deadline(after: delay.nanosecondsSaturating), work)
     }
 
     func cancel(_ timer: Timer) {
@@ -206,10 +242,21 @@ extension TestRuntime: SimulatedRuntime {
 
     package var wallNanoseconds: Int64 { wallStartNanoseconds + monotonicNanoseconds - Self.startNanoseconds }
 
+    package func nextRandomNumber() -> UInt64 {
+        draw { $0.next() }
+    }
+
     package func sleep(for duration: Duration) async throws {
+        try await sleep(for: duration) { wakeUp in wakeUp() }
+    }
+
+    /// - Parameter onTimer: Called when the time is up, with the closure that wakes the task.
+    func sleep(for duration: Duration, onTimer: @escaping @Sendable (_ wakeUp: @escaping Work) -> Void) async throws {
         var timer: Timer?
         defer { timer.map(cancel) }
-        try await suspend { timer = schedule(at: deadline(after: duration.nanosecondsSaturating), $0) }
+        try await suspend { wakeUp in
+            timer = schedule(at: deadline(after: duration.nanosecondsSaturating)) { onTimer(wakeUp) }
+        }
     }
 
     package func waitForProgress() async throws {

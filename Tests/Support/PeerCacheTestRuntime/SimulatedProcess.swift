@@ -1,0 +1,146 @@
+import PeerCacheCore
+package import PeerCacheTransport
+
+/// One operating-system process on a seeded ``TestRuntime``: its tasks, its event loop and its wall clock.
+///
+/// A real process runs its tasks and its event loop on several threads. This type runs them one job at a time, in an order and with delays
+/// that the runtime's seed decides. It does not interrupt a job, so races within a job are left to the tests on real threads.
+package final class SimulatedProcess: Sendable {
+    private enum Condition {
+        case running
+        case paused
+        case killed
+    }
+
+    /// Where a job waits. An event loop and a dispatch queue run their jobs in order. Tasks can run in any order.
+    enum Lane: CaseIterable {
+        case eventLoop
+        case dispatchQueue
+        case tasks
+    }
+
+    private struct State {
+        var condition = Condition.running
+        /// A killed process keeps its jobs forever, because NIO traps if an unfulfilled promise is released.
+        var jobs: [Lane: [TestRuntime.Work]] = [:]
+    }
+
+    /// The longest time for which a job normally waits for a thread.
+    private static let jobDelayMax = Duration.microseconds(40)
+    /// One task in this many is preempted, so that other work overtakes it by up to ``preemptionMax``.
+    private static let tasksPerPreemption = 300
+    private static let preemptionMax = Duration.milliseconds(10)
+
+    let runtime: TestRuntime
+    private let wallClockError: Duration
+    private let state = Lock(State())
+
+    /// - Parameter wallClockError: How far the machine's wall clock is ahead of the true time.
+    package init(on runtime: TestRuntime, wallClockError: Duration) {
+        self.runtime = runtime
+        self.wallClockError = wallClockError
+    }
+
+    // MARK: Faults
+
+    /// Stops all work, as SIGSTOP does. The process's connections stay open.
+    package func pause() {
+        state.withLock { state in
+            if state.condition == .running {
+                state.condition = .paused
+            }
+        }
+    }
+
+    package func resume() {
+        let waitingCount = state.withLock { state in
+            guard state.condition == .paused else { return 0 }
+            state.condition = .running
+            return state.jobs.values.reduce(0) { $0 + $1.count }
+        }
+        for _ in 0..<waitingCount {
+            scheduleNextJob()
+        }
+    }
+
+    /// Ends the process without running any more of its code, as SIGKILL does. The operating system closes its sockets.
+    package func kill() {
+        state.withLock { $0.condition = .killed }
+        runtime.network.closeSockets(of: self)
+    }
+
+    // MARK: Scheduling
+
+    func submit(to lane: Lane, _ work: @escaping TestRuntime.Work) {
+        let isRunning = state.withLock { state in
+            state.jobs[lane, default: []].append(work)
+            return state.condition == .running
+        }
+        if isRunning {
+            scheduleNextJob()
+        }
+    }
+
+    func submitTask(_ work: @escaping TestRuntime.Work) {
+        guard runtime.draw({ $0.below(Self.tasksPerPreemption) }) == 0 else {
+            submit(to: .tasks, work)
+            return
+        }
+        let delay = runtime.draw { $0.duration(upTo: Self.preemptionMax) }
+        runtime.schedule(after: delay) { self.submit(to: .tasks, work) }
+    }
+
+    private func scheduleNextJob() {
+        let delay = runtime.draw { $0.duration(upTo: Self.jobDelayMax) }
+        runtime.schedule(after: delay) {
+            if let job = self.takeJob() {
+                CurrentRuntime.withSimulated(self, job)
+            }
+        }
+    }
+
+    private func takeJob() -> TestRuntime.Work? {
+        state.withLock { state in
+            guard state.condition == .running else { return nil }
+            let busyLanes = Lane.allCases.filter { state.jobs[$0]?.isEmpty == false }
+            guard let lane = runtime.draw({ busyLanes.randomElement(using: &$0) }) else { return nil }
+            let choiceCount = lane == .tasks ? state.jobs[lane, default: []].count : 1
+            let index = runtime.draw { $0.below(choiceCount) }
+            return state.jobs[lane]?.remove(at: index)
+        }
+    }
+}
+
+extension SimulatedProcess: SimulatedRuntime {
+    package var monotonicNanoseconds: Int64 { runtime.monotonicNanoseconds }
+
+    package var wallNanoseconds: Int64 { runtime.wallNanoseconds + wallClockError.nanosecondsSaturating }
+
+    package func nextRandomNumber() -> UInt64 {
+        runtime.nextRandomNumber()
+    }
+
+    package func sleep(for duration: Duration) async throws {
+        // The timer wakes the task from within this process, because a task without an executor preference resumes where it is woken.
+        try await runtime.sleep(for: duration) { wakeUp in self.submit(to: .tasks, wakeUp) }
+    }
+
+    package func waitForProgress() async throws {
+        try await sleep(for: .milliseconds(1))
+    }
+
+    package func execute(_ work: @escaping @Sendable () -> Void) {
+        submit(to: .dispatchQueue, work)
+    }
+
+    package func makeEventLoop() -> any SimulatedEventLoop {
+        InMemoryEventLoop(runtime: runtime, process: self)
+    }
+}
+
+extension SimulatedProcess: TaskExecutor {
+    package func enqueue(_ job: consuming ExecutorJob) {
+        let job = UnownedJob(job)
+        submitTask { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+    }
+}
