@@ -133,16 +133,18 @@ let modules: [Target] = [
 ]
 
 let simulation = Target.target(name: "PeerCacheSimulation", dependencies: ["PeerCacheProtocol", "PeerCacheTestTools"])
+let testRuntime = Target.target(
+    name: "PeerCacheTestRuntime",
+    dependencies: ["PeerCacheTransport", nio("NIOCore"), nio("NIOPosix"), product("HeapModule", of: "swift-collections")]
+)
 let testSupport: [Target] = [
     simulation,
+    testRuntime,
+    .target(name: "PeerCacheHistories", dependencies: ["PeerCacheCoordination", "PeerCacheSimulation", "PeerCacheTestRuntime", logging]),
     .target(name: "CPeerCacheAllocationCounter"),
     .target(name: "CPeerCacheTestResolver"),
     .target(name: "PeerCacheStoreFixtures", dependencies: ["PeerCacheStore"]),
     .target(name: "PeerCacheWireSamples", dependencies: ["PeerCacheProtocol"]),
-    .target(
-        name: "PeerCacheTestRuntime",
-        dependencies: ["PeerCacheTransport", nio("NIOCore"), nio("NIOPosix"), product("HeapModule", of: "swift-collections")]
-    ),
 ]
 
 // These helpers are test targets, because they import Swift Testing and the library's internals.
@@ -158,6 +160,10 @@ let testPrograms: [Target] = [
     .executableTarget(
         name: "peercache-member",
         dependencies: ["CPeerCacheClockShift", "PeerCacheCoordination", logging, lifecycle, unixSignals]
+    ),
+    .executableTarget(
+        name: "peercache-sim",
+        dependencies: ["PeerCacheHistories", product("ArgumentParser", of: "swift-argument-parser", trait: "Node")]
     ),
     .executableTarget(name: "peercache-redis-test", dependencies: ["PeerCacheRedis", logging]),
     .target(name: "PeerCacheFuzz", dependencies: ["PeerCacheRedis", "PeerCacheTestTools", "PeerCacheWireSamples", nio("NIOCore")]),
@@ -221,7 +227,7 @@ for target in package.targets where target.packageAccess && !target.name.hasPref
 // `Tests/run` sets this variable, because the simulations spend most of their time in these modules. Assertions stay enabled.
 if Context.environment["PEERCACHE_OPTIMIZE"] == "1" {
     let flags = ["-O", "-whole-module-optimization", "-num-threads", "2", "-disable-batch-mode", "-assert-config", "Debug"]
-    for target in pureModules + [simulation] {
+    for target in pureModules + [simulation, testRuntime] {
         target.swiftSettings?.append(.unsafeFlags(flags, .when(configuration: .debug)))
     }
 }

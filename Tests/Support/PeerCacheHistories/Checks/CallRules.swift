@@ -1,0 +1,54 @@
+/// The guarantees that apply to every call, whatever its feature.
+package enum CallRules {
+    /// A request that is sent just before the deadline still gets 250 ms, and a read may then try each replica in turn.
+    private static let deadlineOverrun = Duration.seconds(1)
+    /// Covers the load timeouts of three levels of derived values, each of which may wait for two loads.
+    private static let loadDurationMax = Duration.seconds(60)
+    /// An owner may write for 500 ms after its last contact with a majority.
+    private static let writeLeaseDuration = Duration.milliseconds(550)
+
+    /// Returns a description of each broken guarantee.
+    package static func violations(in history: History) -> [String] {
+        history.calls.compactMap { call in
+            if missesDeadline(call, in: history) {
+                return "A call outlasted its deadline: \(call)"
+            }
+            if failsWithoutCause(call, in: history) {
+                return "A call failed without a fault: \(call)"
+            }
+            if isAcknowledgedWithoutMajority(call, in: history) {
+                return "A write succeeded on an instance without contact to the majority: \(call)"
+            }
+            return nil
+        }
+    }
+
+    private static func missesDeadline(_ call: Call, in history: History) -> Bool {
+        let processMayHaveStopped = history.faults.contains { fault in
+            [.pause, .throttling, .storm].contains(fault.kind) && fault.victims.contains(call.instance) && fault.overlaps(call)
+        }
+        guard !processMayHaveStopped else { return false }
+        let limit = call.operation.kind == .load ? loadDurationMax : Deployment.requestTimeout + deadlineOverrun
+        let end = min(call.end, history.lifetimes[call.instance].endedAt)
+        return end - call.start > limit
+    }
+
+    private static func failsWithoutCause(_ call: Call, in history: History) -> Bool {
+        switch call.outcome {
+        case .succeeded, .databaseFailed, .unfinished:
+            false
+        case .failed:
+            history.isUndisturbed(call)
+        case .threw:
+            true
+        }
+    }
+
+    private static func isAcknowledgedWithoutMajority(_ call: Call, in history: History) -> Bool {
+        guard call.operation.kind == .write, call.outcome == .succeeded else { return false }
+        return history.faults.contains { fault in
+            guard [.partition, .firewall, .blockedStart].contains(fault.kind), fault.victims.contains(call.instance) else { return false }
+            return call.start > fault.start + writeLeaseDuration && call.end < fault.repairedAt
+        }
+    }
+}

@@ -1,0 +1,123 @@
+/// Checks that reads return current versions, apart from the exceptions that the manual lists (failures.md, "When a read can be stale").
+///
+/// Each key's changes have increasing versions. A change *binds* a read if it was confirmed before the read began and no exception applies.
+/// The read must then return that version or a later one.
+package struct Freshness: Sendable {
+    package struct Change: Sendable {
+        package let version: Int
+        /// Whether a read returns nil after this change.
+        package let isRemoval: Bool
+        package let call: Call
+
+        package init(version: Int, isRemoval: Bool = false, call: Call) {
+            self.version = version
+            self.isRemoval = isRemoval
+            self.call = call
+        }
+    }
+
+    /// Which reads can be stale while the cluster recovers from a fault.
+    package enum FaultTolerance: Sendable {
+        /// No read is ever stale.
+        case strict
+        /// Only reads and changes on the fault's victims are affected.
+        case victimsOnly
+        /// Any read can miss a change that was made during the fault, until the victims' keys have new owners.
+        case primaryBackup
+        /// Any read can miss a change that was made during the fault.
+        case regional
+    }
+
+    /// Which values can be lost, so that a read returns nil.
+    package enum Durability: Sendable {
+        case none
+        /// A value can be lost if a fault begins before it has been replicated.
+        case onceReplicated
+        /// An acknowledged value survives the failure of one instance.
+        case onceAcknowledged
+    }
+
+    /// How long a change may take to reach all replicas, and to leave its caller's journal, if nothing fails.
+    private static let replicationTime = Duration.seconds(1)
+
+    package var faultTolerance: FaultTolerance
+    package var durability = Durability.none
+    /// How long instances other than the writer may take to see a change, as with a near cache.
+    package var lag = Duration.zero
+    /// How long stale reads may continue once the cluster has recovered. Journals are replayed in this time.
+    package var recoveryTime = Duration.seconds(2)
+    /// Whether the instance that made a change never reads an older version, as `invalidate` promises.
+    package var writerSeesChange = false
+
+    package init(_ faultTolerance: FaultTolerance) {
+        self.faultTolerance = faultTolerance
+    }
+
+    /// - Parameters:
+    ///   - version: The version that the read returned, or nil for a miss.
+    ///   - changes: All changes of the key, oldest first.
+    /// - Returns: A description of the broken guarantee, or nil.
+    package func violation(by read: Call, returning version: Int?, after changes: [Change], in history: History) -> String? {
+        guard let seen = version ?? versionOfMiss(by: read, after: changes, in: history) else { return nil }
+        let missed = changes.reversed().prefix { $0.version > seen }
+        guard let binding = missed.first(where: { binds($0.call, read, in: history) }) else { return nil }
+        let result = version.map { "version \($0)" } ?? "nil"
+        return "A read returned \(result): \(read). Version \(binding.version) was confirmed earlier: \(binding.call)"
+    }
+
+    /// Returns the latest version that explains a miss, or nil if any miss is allowed.
+    private func versionOfMiss(by read: Call, after changes: [Change], in history: History) -> Int? {
+        guard durability != .none else { return nil }
+        let explanation = changes.last { change in
+            change.call.start < read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
+        }
+        return explanation?.version ?? 0
+    }
+
+    private func mayBeLost(_ write: Call, before read: Call, in history: History) -> Bool {
+        if history.mayLoseData(from: write.start, to: read.end) {
+            return true
+        }
+        return durability == .onceReplicated && history.faults.contains { exposes($0, write) }
+    }
+
+    private func binds(_ change: Call, _ read: Call, in history: History) -> Bool {
+        guard change.outcome == .succeeded, change.end < read.start else { return false }
+        if writerSeesChange, change.instance == read.instance {
+            return true
+        }
+        guard change.end + lag < read.start else { return false }
+        return !history.faults.contains { fault in
+            exposes(fault, change) && allowsStaleRead(fault, of: change, by: read, in: history)
+        }
+    }
+
+    /// Whether a fault may have kept a change from reaching all replicas.
+    private func exposes(_ fault: Episode, _ change: Call) -> Bool {
+        fault.start <= change.end + Self.replicationTime && change.start <= fault.recoveredAt
+    }
+
+    private func allowsStaleRead(_ fault: Episode, of change: Call, by read: Call, in history: History) -> Bool {
+        guard faultTolerance != .strict else { return false }
+        let isWriterVictim = fault.victims.contains(change.instance)
+        let isReaderVictim = fault.victims.contains(read.instance)
+        // The writer repeats a lost change. If it dies too, nothing does.
+        if isWriterVictim, history.lifetimes[change.instance].endedAt <= fault.recoveredAt {
+            return true
+        }
+        guard read.start <= fault.recoveredAt + recoveryTime + lag else { return false }
+        switch faultTolerance {
+        case .strict:
+            return false
+        case .victimsOnly:
+            return isWriterVictim || isReaderVictim
+        case .regional:
+            return true
+        case .primaryBackup:
+            let reachedNewOwner = !isWriterVictim && change.start > fault.failedOverAt && change.end < fault.repairedAt
+            // A process that resumes from a pause asks the new owner. An instance that is cut off can still read its own replica.
+            let readsAtNewOwner = !isReaderVictim || fault.kind == .pause
+            return !(reachedNewOwner && readsAtNewOwner)
+        }
+    }
+}

@@ -1,0 +1,289 @@
+import PeerCache
+import PeerCacheTestRuntime
+
+/// Plays one ``Episode`` in one region: it injects the fault, repairs it, and waits until the cluster has recovered.
+struct EpisodePlayer {
+    let deployment: Deployment
+    let recorder: Recorder
+    let region: String
+
+    private var instances: [Instance] { recorder.shuffled(deployment.running(in: region)) }
+
+    func play(_ kind: Episode.Kind) async throws {
+        recorder.trace("episode \(kind) begins")
+        recorder.update { $0.episodes.append(Episode(kind, start: recorder.now)) }
+        try await inject(kind)
+        mark(\.repairedAt)
+        for instance in deployment.all {
+            deployment.repairLinks(of: instance)
+        }
+        while instances.count < deployment.scenario.instanceCount {
+            deployment.startInstance(in: region)
+        }
+        try await deployment.settle()
+        mark(\.recoveredAt)
+    }
+
+    private func inject(_ kind: Episode.Kind) async throws {
+        switch kind {
+        case .deploy:
+            try await deploy()
+        case .scaling:
+            try await scaleOutAndIn()
+        case .kill:
+            await kill(chooseVictim())
+        case .killAfterReset:
+            await killAfterReset(chooseVictim())
+        case .machineLoss:
+            await loseMachine(chooseVictim())
+        case .pause:
+            await pause(chooseVictim(), for: drawOutage())
+        case .throttling:
+            await throttle(chooseVictim())
+        case .slowNetwork:
+            await slowDownNetwork(of: chooseVictim())
+        case .flakyConnections:
+            await disturbConnections(of: chooseVictim())
+        case .brokenLink:
+            await breakLink()
+        case .partition:
+            await partition()
+        case .firewall:
+            await cutOff([chooseVictim()], .rejecting, for: drawOutage())
+        case .longPartition:
+            try await separate(chooseVictim())
+        case .blockedStart:
+            await startBlocked()
+        case .loneStart:
+            try await startAlone()
+        case .regionOutage:
+            await cutOff(instances, .dropping, for: drawOutage())
+        case .storm:
+            await storm()
+        }
+    }
+
+    // MARK: Deploys
+
+    private func deploy() async throws {
+        let startsFirst = recorder.oneIn(2) || instances.count < 3
+        let waitsForTransfers = recorder.oneIn(2)
+        for old in instances {
+            if !startsFirst {
+                try await deployment.stop([old])
+            }
+            let new = deployment.startInstance(in: region, port: startsFirst ? nil : old.port)
+            try await deployment.wait(until: "the new instance is ready") { new.peer?.readiness.isReady == true }
+            if waitsForTransfers {
+                try await deployment.settle()
+            }
+            if startsFirst {
+                try await deployment.stop([old])
+            }
+        }
+    }
+
+    private func scaleOutAndIn() async throws {
+        let count = recorder.number(in: 1..<4)
+        let added = (0..<count).map { _ in deployment.startInstance(in: region) }
+        try await deployment.wait(until: "the new instances are ready") { added.allSatisfy { $0.peer?.readiness.isReady == true } }
+        await recorder.sleep(upTo: .seconds(1))
+        try await deployment.stop(Array(instances.prefix(count)))
+    }
+
+    // MARK: Faults of a process
+
+    private func kill(_ victim: Instance) async {
+        victim.kill()
+        await recorder.sleep(upTo: .seconds(2))
+        if recorder.oneIn(2) {
+            deployment.startInstance(in: region, port: victim.port)
+        }
+    }
+
+    private func killAfterReset(_ victim: Instance) async {
+        let others = others(than: [victim])
+        // Hold up the victim's writes first, so that the reset loses some of them.
+        for other in others {
+            victim.process.stallConnections(to: other.process, upTo: .milliseconds(400))
+        }
+        await recorder.sleep(upTo: .milliseconds(200))
+        for other in others {
+            victim.process.resetConnections(to: other.process)
+            await recorder.sleep(upTo: .milliseconds(100))
+        }
+        await kill(victim)
+    }
+
+    private func loseMachine(_ victim: Instance) async {
+        deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
+        victim.kill()
+        await letFaultLast(for: drawOutage(), without: [victim])
+    }
+
+    private func pause(_ victim: Instance, for duration: Duration) async {
+        recorder.trace("instance \(victim.number) pauses for \(duration)")
+        victim.process.pause()
+        await letFaultLast(for: duration, without: [victim])
+        victim.process.resume()
+    }
+
+    private func throttle(_ victim: Instance) async {
+        let end = recorder.now + drawOutage()
+        let pauseMax = recorder.duration(upTo: .milliseconds(900))
+        while recorder.now < end {
+            victim.process.pause()
+            await recorder.sleep(upTo: pauseMax)
+            victim.process.resume()
+            await recorder.sleep(upTo: .milliseconds(20))
+        }
+    }
+
+    // MARK: Faults of the network
+
+    private func slowDownNetwork(of victim: Instance) async {
+        let delay = recorder.duration(upTo: .milliseconds(700))
+        deployment.setLinks(between: [victim], and: others(than: [victim]), .slow(delay))
+        await recorder.sleep(for: drawOutage())
+    }
+
+    private func disturbConnections(of victim: Instance) async {
+        for _ in 0..<recorder.number(in: 1..<8) {
+            let other = others(than: [victim])[0]
+            recorder.trace("the connections from \(victim.number) to \(other.number) stall")
+            victim.process.stallConnections(to: other.process, upTo: .seconds(3))
+            await recorder.sleep(upTo: .seconds(1))
+            if !recorder.oneIn(3) {
+                recorder.trace("the connections from \(victim.number) to \(other.number) break")
+                victim.process.resetConnections(to: other.process)
+            }
+        }
+        await recorder.sleep(for: .seconds(3))
+    }
+
+    private func breakLink() async {
+        let pair = chooseVictims(2)
+        deployment.setLinks(between: [pair[0]], and: [pair[1]], .dropping)
+        await recorder.sleep(for: drawOutage())
+    }
+
+    private func partition() async {
+        let minorityMax = (instances.count - 1) / 2
+        let minority = chooseVictims(recorder.number(in: 1..<minorityMax + 1))
+        await cutOff(minority, .dropping, for: drawOutage())
+    }
+
+    private func cutOff(_ victims: [Instance], _ condition: LinkCondition, for duration: Duration) async {
+        deployment.setLinks(between: victims, and: others(than: victims), condition)
+        await letFaultLast(for: duration, without: victims)
+    }
+
+    // MARK: Separate clusters
+
+    private func separate(_ victim: Instance) async throws {
+        await cutOff([victim], .dropping, for: .seconds(15))
+        victim.enter(.separated)
+        try await deployment.wait(until: "the victim has resumed alone") { victim.peer?.isAuthoritative == true }
+        await recorder.sleep(upTo: .seconds(5))
+        deployment.repairLinks(of: victim)
+        try await merge(victim)
+    }
+
+    private func startBlocked() async {
+        let victim = deployment.startInstance(in: region)
+        addVictim(victim)
+        deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
+        await recorder.sleep(upTo: .seconds(8))
+    }
+
+    private func startAlone() async throws {
+        let victim = deployment.startInstance(in: region, phase: .separated)
+        addVictim(victim)
+        try await deployment.wait(until: "the victim has started alone") { victim.peer?.isAuthoritative == true }
+        await recorder.sleep(upTo: .seconds(5))
+        try await merge(victim)
+    }
+
+    /// The victim's calls end before it can be discovered, because a write that arrives after the merge would be an ordinary write.
+    private func merge(_ victim: Instance) async throws {
+        victim.enter(.idle)
+        try await deployment.settle()
+        victim.enter(.serving)
+    }
+
+    // MARK: Overlapping faults
+
+    /// Kills fewer instances than the cluster can lose at once, and ends long before a minority could resume on its own.
+    private func storm() async {
+        var killsLeft = (instances.count - 1) / 2
+        let victims = chooseVictims(instances.count)
+        for _ in 0..<recorder.number(in: 3..<8) {
+            let victim = instances[0]
+            switch recorder.number(in: 0..<6) {
+            case 0 where killsLeft > 0:
+                killsLeft -= 1
+                victim.kill()
+            case 1:
+                addVictim(deployment.startInstance(in: region))
+            case 2:
+                recorder.trace("instance \(victim.number) pauses")
+                victim.process.pause()
+            case 3:
+                deployment.setLinks(between: [victim], and: others(than: [victim]), .dropping)
+            case 4:
+                deployment.setLinks(between: [victim], and: [others(than: [victim])[0]], .rejecting)
+            default:
+                recorder.trace("instance \(victim.number) resumes, and its links are repaired")
+                victim.process.resume()
+                deployment.repairLinks(of: victim)
+            }
+            await recorder.sleep(upTo: .seconds(2))
+        }
+        recorder.trace("the storm ends")
+        for instance in victims + instances {
+            instance.process.resume()
+        }
+    }
+
+    // MARK: Helpers
+
+    /// Half of the outages are too short for the failure detector to notice. All end before the isolation timeout.
+    private func drawOutage() -> Duration {
+        recorder.duration(upTo: recorder.oneIn(2) ? .seconds(3) : .seconds(20))
+    }
+
+    /// Waits for `duration`, and records when the other instances have taken over from the victims.
+    private func letFaultLast(for duration: Duration, without victims: [Instance]) async {
+        let end = recorder.now + duration
+        let survivors = others(than: victims).filter { $0.region == region }
+        if !survivors.isEmpty, await deployment.wait(atMost: duration, until: { deployment.isSettled(survivors) }) {
+            mark(\.failedOverAt)
+        }
+        await recorder.sleep(for: end - recorder.now)
+    }
+
+    /// Returns the other running instances of all regions, in random order.
+    private func others(than victims: [Instance]) -> [Instance] {
+        recorder.shuffled(deployment.running.filter { instance in !victims.contains { $0 === instance } })
+    }
+
+    private func chooseVictim() -> Instance {
+        chooseVictims(1)[0]
+    }
+
+    private func chooseVictims(_ count: Int) -> [Instance] {
+        let victims = Array(instances.prefix(count))
+        for victim in victims {
+            addVictim(victim)
+        }
+        return victims
+    }
+
+    private func addVictim(_ instance: Instance) {
+        recorder.update { $0.episodes[$0.episodes.count - 1].victims.append(instance.number) }
+    }
+
+    private func mark(_ milestone: WritableKeyPath<Episode, SimulatedTime>) {
+        recorder.update { $0.episodes[$0.episodes.count - 1][keyPath: milestone] = recorder.now }
+    }
+}

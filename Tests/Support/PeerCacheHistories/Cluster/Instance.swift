@@ -1,0 +1,140 @@
+import PeerCache
+import PeerCacheCore
+import PeerCacheTestRuntime
+
+/// One instance of the simulated application: a process that runs a peer, and clients that call the peer.
+///
+/// Other processes control it only through ``Phase``, which its own tasks poll. Waking one of its tasks directly would move that task into
+/// the waker's process.
+final class Instance: Sendable {
+    enum Phase {
+        case serving
+        /// The instance forms a cluster of its own, so its clients may only make the calls whose outcome a merge defines.
+        case separated
+        /// The clients have stopped, because the history is about to end.
+        case idle
+        case stopping
+        case ended
+    }
+
+    private struct State {
+        var phase: Phase
+        var peer: CachePeer?
+        var clients: [Client] = []
+        var failure: (any Error)?
+    }
+
+    /// How many calls of one workload can be in flight on one instance.
+    private static let tasksPerClient = 2
+    private static let pollInterval = Duration.milliseconds(20)
+
+    let number: InstanceNumber
+    let region: String
+    let port: Int
+    let process: SimulatedProcess
+    private let recorder: Recorder
+    private let state: Lock<State>
+
+    init(number: InstanceNumber, region: String, port: Int, phase: Phase, process: SimulatedProcess, recorder: Recorder) {
+        self.number = number
+        self.region = region
+        self.port = port
+        self.process = process
+        self.recorder = recorder
+        state = Lock(State(phase: phase))
+    }
+
+    var phase: Phase { state.withLock { $0.phase } }
+    var peer: CachePeer? { state.withLock { $0.peer } }
+    /// The error with which the peer could not be created, or stopped by itself.
+    var failure: (any Error)? { state.withLock { $0.failure } }
+
+    func enter(_ phase: Phase) {
+        recorder.trace("instance \(number) is \(phase)")
+        state.withLock { $0.phase = phase }
+    }
+
+    func kill() {
+        process.kill()
+        enter(.ended)
+        let now = recorder.now
+        recorder.update { $0.lifetimes[number].endedAt = now }
+    }
+
+    /// Runs `action` with each workload's client, inside this instance's process. The process must not be killed meanwhile.
+    func withEachClient(_ action: @escaping @Sendable (Client) async -> Void) async {
+        await withTaskGroup(of: Void.self) { group in
+            for client in state.withLock({ $0.clients }) {
+                group.addTask(executorPreference: process) { await action(client) }
+            }
+        }
+    }
+
+    // MARK: The application
+
+    /// Starts the process. Its task ends with the process, which is at the latest when the history ends.
+    func start(_ configuration: CachePeerConfiguration, workloads: [any Workload], thinkTimeMax: Duration) {
+        Task(executorPreference: process) {
+            do {
+                try await self.run(CachePeer(configuration: configuration), workloads: workloads, thinkTimeMax: thinkTimeMax)
+            } catch {
+                self.state.withLock { $0.failure = error }
+            }
+            self.kill()
+        }
+    }
+
+    private func run(_ peer: CachePeer, workloads: [any Workload], thinkTimeMax: Duration) async throws {
+        let clients = workloads.map { $0.makeClient(peer, on: self) }
+        state.withLock { state in
+            state.peer = peer
+            state.clients = clients
+        }
+        try await peer.start { error in self.state.withLock { $0.failure = error } }
+        await withDiscardingTaskGroup { services in
+            services.addTask { await self.recordReadiness(of: peer) }
+            for client in clients {
+                services.addTask { await client.runService() }
+            }
+            await runClients(clients, thinkTimeMax: thinkTimeMax)
+            services.cancelAll()
+        }
+        await peer.stop()
+    }
+
+    private func recordReadiness(of peer: CachePeer) async {
+        while !peer.readiness.isReady {
+            guard !Task.isCancelled else { return }
+            await recorder.sleep(for: Self.pollInterval)
+        }
+        let now = recorder.now
+        recorder.update { $0.lifetimes[number].readyAt = now }
+    }
+
+    /// Returns once the instance is stopping and its last call has ended, as a web server drains its requests before its peer stops.
+    private func runClients(_ clients: [Client], thinkTimeMax: Duration) async {
+        await withDiscardingTaskGroup { group in
+            for client in clients {
+                for _ in 0..<Self.tasksPerClient {
+                    group.addTask { await self.makeCalls(client, thinkTimeMax: thinkTimeMax) }
+                }
+            }
+        }
+    }
+
+    private func makeCalls(_ client: Client, thinkTimeMax: Duration) async {
+        while true {
+            await recorder.sleep(upTo: thinkTimeMax)
+            switch phase {
+            case .serving:
+                await client.makeCall()
+            case .separated:
+                await client.makeCallWhileSeparated()
+            case .idle:
+                continue
+            case .stopping, .ended:
+                return
+            }
+        }
+    }
+}

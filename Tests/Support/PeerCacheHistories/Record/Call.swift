@@ -1,0 +1,64 @@
+package import PeerCache
+
+/// Identifies an instance of the simulated application. A process that replaces another gets a new number.
+package typealias InstanceNumber = Int
+
+/// One call that the simulated application made to the library.
+package struct Call: Sendable, CustomStringConvertible {
+    /// A function of the library, and the guarantees that apply to all of its calls.
+    package struct Operation: Sendable {
+        package enum Kind: Sendable {
+            /// A read that ends at its deadline.
+            case read
+            /// A call that may wait for a loader, or for every instance.
+            case load
+            /// A write that an owner or a quorum must acknowledge, and that ends at its deadline.
+            case write
+            /// A call that ends at its deadline and reports no failure, such as `invalidate`.
+            case bestEffort
+        }
+
+        package let name: String
+        package let kind: Kind
+
+        package init(_ name: String, _ kind: Kind) {
+            self.name = name
+            self.kind = kind
+        }
+    }
+
+    package enum Outcome: Sendable, Equatable {
+        case succeeded
+        case failed(PeerCacheError.Code)
+        /// The simulated database failed, as it sometimes does on purpose.
+        case databaseFailed
+        /// The call threw an error that the library does not document.
+        case threw(String)
+        /// The call is still running, or its process was killed.
+        case unfinished
+    }
+
+    package let operation: Operation
+    package let key: Int
+    package let instance: InstanceNumber
+    package let start: SimulatedTime
+    package var end = SimulatedTime.never
+    package var outcome = Outcome.unfinished
+
+    package init(_ operation: Operation, key: Int, instance: InstanceNumber, start: SimulatedTime) {
+        self.operation = operation
+        self.key = key
+        self.instance = instance
+        self.start = start
+    }
+
+    package var duration: Duration { end - start }
+
+    /// Whether a write took effect, or may have. Every error other than `.indeterminate` promises that nothing was written.
+    package var mayHaveTakenEffect: Bool {
+        guard case .failed(let code) = outcome else { return true }
+        return code == .indeterminate
+    }
+
+    package var description: String { "\(operation.name)(\(key)) on instance \(instance) from \(start) to \(end): \(outcome)" }
+}

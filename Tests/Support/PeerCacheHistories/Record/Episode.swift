@@ -1,0 +1,64 @@
+/// Something that happens to the cluster, from its start until the cluster has recovered. Episodes do not overlap.
+package struct Episode: Sendable, CustomStringConvertible {
+    package enum Kind: String, CaseIterable, Sendable {
+        /// Every instance is replaced, one after another.
+        case deploy
+        /// Several instances join at once, and then several leave at once.
+        case scaling
+        case kill
+        /// An instance is killed shortly after its connections have broken, so its replicas have missed writes.
+        case killAfterReset
+        /// An instance disappears without closing its connections.
+        case machineLoss
+        case pause
+        /// An instance gets only short slices of processor time.
+        case throttling
+        /// An instance's packets are delayed.
+        case slowNetwork
+        /// An instance's connections stall and break.
+        case flakyConnections
+        /// Two instances cannot reach each other, but both reach the rest.
+        case brokenLink
+        /// A minority is cut off for less than the isolation timeout.
+        case partition
+        /// A firewall rejects the connections of one instance.
+        case firewall
+        /// An instance is cut off until it has resumed as a separate cluster.
+        case longPartition
+        /// An instance starts while it cannot reach the others, and joins before its search has ended.
+        case blockedStart
+        /// An instance starts without knowing of the others, founds its own cluster, and merges later.
+        case loneStart
+        /// The regions cannot reach each other.
+        case regionOutage
+        /// Several faults overlap, and the cluster has no time to recover between them.
+        case storm
+
+        /// Whether the episode is a failure. The other episodes are routine, and no call may notice them.
+        package var isFault: Bool { self != .deploy && self != .scaling }
+    }
+
+    package let kind: Kind
+    package let start: SimulatedTime
+    /// The instances that the fault hits.
+    package var victims: [InstanceNumber] = []
+    /// When the other instances had declared the victims dead and taken over their keys.
+    package var failedOverAt = SimulatedTime.never
+    /// When the fault ended.
+    package var repairedAt = SimulatedTime.never
+    /// When all instances agreed on the members again, and had no data left to transfer.
+    package var recoveredAt = SimulatedTime.never
+
+    package init(_ kind: Kind, start: SimulatedTime) {
+        self.kind = kind
+        self.start = start
+    }
+
+    package func overlaps(_ call: Call, margin: Duration = .zero) -> Bool {
+        start <= call.end + margin && call.start <= recoveredAt + margin
+    }
+
+    package var description: String {
+        "\(kind) of \(victims) at \(start), failed over: \(failedOverAt), repaired: \(repairedAt), recovered: \(recoveredAt)"
+    }
+}

@@ -1,0 +1,36 @@
+/// Everything that the application observed in one run, and everything that was done to it. The checks read only this record.
+package struct History: Sendable {
+    /// The life of one instance.
+    package struct Lifetime: Sendable {
+        package var readyAt = SimulatedTime.never
+        package var endedAt = SimulatedTime.never
+
+        package init() {}
+    }
+
+    package var calls: [Call] = []
+    package var episodes: [Episode] = []
+    /// Indexed by ``InstanceNumber``.
+    package var lifetimes: [Lifetime] = []
+    /// Whether the cluster is large enough to keep its guarantees when one instance fails.
+    package let toleratesFailure: Bool
+
+    package init(toleratesFailure: Bool) {
+        self.toleratesFailure = toleratesFailure
+    }
+
+    package var faults: [Episode] { episodes.filter(\.kind.isFault) }
+
+    /// Whether a call ran on an instance that was ready, at a time when no fault affected the cluster.
+    package func isUndisturbed(_ call: Call) -> Bool {
+        call.start >= lifetimes[call.instance].readyAt && !episodes.contains { $0.kind.isFault && $0.overlaps(call) }
+    }
+
+    /// Whether the manual allows a value with three replicas to be lost between two times.
+    package func mayLoseData(from start: SimulatedTime, to end: SimulatedTime) -> Bool {
+        faults.contains { fault in
+            let isTooSevere = fault.kind == .storm || !toleratesFailure
+            return isTooSevere && fault.start <= end && start <= fault.recoveredAt
+        }
+    }
+}

@@ -1,0 +1,86 @@
+import PeerCacheCore
+
+/// What happens in one history: the size of the cluster, the features that the application uses, and the faults. A seed decides all of it.
+package struct Scenario: Sendable, CustomStringConvertible {
+    /// A feature of the library, with a workload that uses it and checks its guarantees.
+    package enum Feature: String, CaseIterable, Sendable {
+        case loadedValues
+        case writtenValues
+        case sessions
+        case strictValues
+        case strictLoads
+        case counters
+        case tags
+        case dependencies
+        case everywhere
+        case rateLimits
+        case singletons
+        case fullStore
+        case hotSessions
+        case regions
+
+        /// Whether the feature changes the deployment in a way that voids the guarantees of the others.
+        var runsAlone: Bool { self == .regions || self == .hotSessions }
+    }
+
+    package let seed: UInt64
+    package let features: [Feature]
+    package let episodes: [Episode.Kind]
+    /// The number of instances in each region.
+    let instanceCount: Int
+    /// The replicas of the caches that do not use a preset.
+    let copies: Int
+    let detectsFailuresFast: Bool
+    /// The longest time that a client waits between two calls.
+    let thinkTimeMax: Duration
+
+    private static let regionEpisodes: [Episode.Kind] = [.deploy, .kill, .machineLoss, .pause, .flakyConnections, .regionOutage]
+    /// Two instances cannot tell which of them is cut off, so they are only tested with the faults that they promise to survive.
+    private static let pairEpisodes: [Episode.Kind] = [.deploy, .scaling, .kill, .killAfterReset, .throttling, .flakyConnections]
+
+    /// - Parameters:
+    ///   - feature: Replaces the features that the seed would choose.
+    ///   - episode: Replaces the episodes that the seed would choose.
+    package init(seed: UInt64, feature: Feature? = nil, episode: Episode.Kind? = nil) {
+        var random = SplitMix64(seed: ~seed)
+        self.seed = seed
+        let drawnFeatures = Self.drawFeatures(using: &random)
+        features = feature.map { [$0] } ?? drawnFeatures
+        copies = 2 + random.below(2)
+        detectsFailuresFast = random.below(3) > 0
+        thinkTimeMax = .milliseconds([60, 200, 500][random.below(3)])
+
+        let drawnCount = [2, 3, 3, 3, 4, 4, 5, 5][random.below(8)]
+        let allowsPair = episode.map(Self.pairEpisodes.contains) ?? true
+        var kinds = Episode.Kind.allCases.filter { $0 != .regionOutage }
+        if features == [.regions] {
+            instanceCount = 3
+            kinds = Self.regionEpisodes
+        } else if drawnCount == 2, allowsPair {
+            instanceCount = 2
+            kinds = Self.pairEpisodes
+        } else {
+            instanceCount = max(3, drawnCount)
+        }
+        if let episode {
+            kinds = [episode]
+        }
+        let episodeCount = 1 + random.below(3)
+        episodes = (0..<episodeCount).map { _ in kinds[random.below(kinds.count)] }
+    }
+
+    private static func drawFeatures(using random: inout SplitMix64) -> [Feature] {
+        let shuffled = Feature.allCases.shuffled(using: &random)
+        let count = 2 + random.below(3)
+        if shuffled[0].runsAlone {
+            return [shuffled[0]]
+        }
+        return Array(shuffled.filter { !$0.runsAlone }.prefix(count))
+    }
+
+    var regions: [String] { features == [.regions] ? ["eu", "us"] : [""] }
+
+    package var description: String {
+        "seed \(seed): \(instanceCount) instances, \(copies) copies, \(features.map(\.rawValue)), \(episodes.map(\.rawValue))"
+    }
+}

@@ -1,0 +1,60 @@
+import PeerCache
+
+/// Pages are built from summaries, and summaries from products. Invalidating a product must remove both.
+struct DerivedValues: Workload {
+    private static let keys = 0..<6
+
+    private let copies: Int
+    private let recorder: Recorder
+    private let rows: VersionLedger
+
+    init(copies: Int, _ recorder: Recorder) {
+        self.copies = copies
+        self.recorder = recorder
+        rows = VersionLedger(recorder)
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let products = peer.cache("products", key: Int.self, value: Int.self, options: CacheOptions(copies: copies)) { key in
+            try await rows.query(key)
+        }
+        let summaries = derivedCache("summaries", from: products, on: peer)
+        let pages = derivedCache("pages", from: summaries, on: peer)
+        var client = Client {
+            let key = recorder.number(in: Self.keys)
+            if recorder.oneIn(8) {
+                await change(key, products, on: instance)
+            } else {
+                await read(key, recorder.oneIn(2) ? summaries : pages, on: instance)
+            }
+        }
+        client.makeCallWhileSeparated = { await change(recorder.number(in: Self.keys), products, on: instance) }
+        client.readAll = {
+            for key in Self.keys {
+                await read(key, pages, on: instance)
+            }
+        }
+        return client
+    }
+
+    private func derivedCache(_ name: String, from input: Cache<Int, Int>, on peer: CachePeer) -> Cache<Int, Int> {
+        peer.cache(name, key: Int.self, value: Int.self, options: CacheOptions(copies: copies, dependsOn: [input])) { key in
+            let version = try await input.get(key)
+            await recorder.sleep(upTo: .milliseconds(20))
+            return version
+        }
+    }
+
+    private func change(_ key: Int, _ products: Cache<Int, Int>, on instance: Instance) async {
+        await rows.change(key, .init("products.invalidate", .bestEffort), on: instance) { _ in await products.invalidate(key) }
+    }
+
+    private func read(_ key: Int, _ cache: Cache<Int, Int>, on instance: Instance) async {
+        await rows.read(key, .init("\(cache.name).get", .load), on: instance) { try await cache.get(key) }
+    }
+
+    func violations(in history: History) -> [String] {
+        // Every peer acknowledges the removal of derived values, so the near cache adds no lag.
+        rows.violations(of: Freshness(.primaryBackup), in: history)
+    }
+}

@@ -1,0 +1,105 @@
+import PeerCache
+
+/// A cache in front of a database. The application changes rows, invalidates them, and reads them in every way that runs a loader.
+struct LoadedValues: Workload {
+    private static let keys = 0..<12
+    /// The default of `nearFor`.
+    static let nearFor = Duration.seconds(1)
+
+    private let name: String
+    private let options: CacheOptions
+    private let freshness: Freshness
+    private let recorder: Recorder
+    private let rows: VersionLedger
+
+    private init(name: String, options: CacheOptions, freshness: Freshness, _ recorder: Recorder) {
+        self.name = name
+        self.options = options
+        self.freshness = freshness
+        self.recorder = recorder
+        rows = VersionLedger(recorder)
+    }
+
+    /// Uses the default options, or adds expiry and refreshes, or turns the near cache off.
+    static func ordinary(copies: Int, _ recorder: Recorder) -> LoadedValues {
+        var options = CacheOptions(copies: recorder.oneIn(6) ? 1 : copies)
+        var freshness = Freshness(.primaryBackup)
+        freshness.writerSeesChange = true
+        if recorder.oneIn(2) {
+            options.nearFor = .zero
+        } else {
+            freshness.lag = nearFor
+        }
+        if recorder.oneIn(3) {
+            options.ttl = .seconds(3)
+            options.refreshAt = 0.5
+            options.staleFor = .seconds(20)
+            options.softTimeout = .milliseconds(100)
+        }
+        return LoadedValues(name: "rows", options: options, freshness: freshness, recorder)
+    }
+
+    static func strict(_ recorder: Recorder) -> LoadedValues {
+        LoadedValues(name: "strict-rows", options: .strict, freshness: Freshness(.strict), recorder)
+    }
+
+    static func acrossRegions(_ recorder: Recorder) -> LoadedValues {
+        LoadedValues(name: "regional-rows", options: CacheOptions(), freshness: .acrossRegions, recorder)
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let cache = peer.cache(name, key: Int.self, value: Int.self, options: options) { key in try await rows.query(key) }
+        var client = Client {
+            if recorder.oneIn(5) {
+                await changeRow(cache, on: instance)
+            } else {
+                await read(cache, on: instance)
+            }
+        }
+        client.makeCallWhileSeparated = { await changeRow(cache, on: instance) }
+        client.readAll = { await readMany(Array(Self.keys), cache, on: instance) }
+        return client
+    }
+
+    private func changeRow(_ cache: Cache<Int, Int>, on instance: Instance) async {
+        let key = recorder.number(in: Self.keys)
+        // A strict cache's guarantee starts when a removal is confirmed, and `invalidate` does not report that.
+        if freshness.faultTolerance == .strict {
+            await rows.change(key, .init("\(name).remove", .write), on: instance) { _ in try await cache.remove(key) }
+        } else {
+            await rows.change(key, .init("\(name).invalidate", .bestEffort), on: instance) { _ in await cache.invalidate(key) }
+        }
+    }
+
+    private func read(_ cache: Cache<Int, Int>, on instance: Instance) async {
+        let key = recorder.number(in: Self.keys)
+        switch recorder.number(in: 0..<6) {
+        case 0:
+            await readMany(Array(recorder.shuffled(Array(Self.keys)).prefix(4)), cache, on: instance)
+        case 1:
+            await rows.read(key, .init("\(name).getOrLoad", .load), on: instance) {
+                try await cache.getOrLoad(key) { try await rows.query(key) }
+            }
+        default:
+            await rows.read(key, .init("\(name).get", .load), on: instance) { try await cache.get(key) }
+        }
+    }
+
+    private func readMany(_ keys: [Int], _ cache: Cache<Int, Int>, on instance: Instance) async {
+        await rows.read(keys, .init("\(name).getMany", .load), on: instance) { try await cache.getMany(keys) }
+    }
+
+    func violations(in history: History) -> [String] {
+        rows.violations(of: freshness, in: history)
+    }
+}
+
+extension Freshness {
+    /// A change reaches the other region's owner within a second, and that region's near caches within another.
+    static var acrossRegions: Freshness {
+        var freshness = Freshness(.regional)
+        freshness.lag = .seconds(1) + LoadedValues.nearFor
+        freshness.recoveryTime = .seconds(5)
+        return freshness
+    }
+}

@@ -1,0 +1,61 @@
+import PeerCache
+
+/// Several cached lists are built from each row, and the application invalidates them by the row's tag, or clears the cache.
+struct TaggedValues: Workload {
+    private static let rowKeys = 0..<4
+    private static let listsPerRow = 4
+
+    private let copies: Int
+    private let recorder: Recorder
+    private let rows: VersionLedger
+
+    init(copies: Int, _ recorder: Recorder) {
+        self.copies = copies
+        self.recorder = recorder
+        rows = VersionLedger(recorder)
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let lists = peer.cache("lists", key: Int.self, value: Int.self, codec: .json, options: CacheOptions(copies: copies)) { list, _ in
+            let row = list / Self.listsPerRow
+            return Loaded(try await rows.query(row), tags: ["row:\(row)"])
+        }
+        var client = Client {
+            let row = recorder.number(in: Self.rowKeys)
+            if recorder.oneIn(10) {
+                await change(row, lists, on: instance)
+            } else {
+                await readList(of: row, lists, on: instance)
+            }
+        }
+        client.makeCallWhileSeparated = { await change(recorder.number(in: Self.rowKeys), lists, on: instance) }
+        client.readAll = {
+            for row in Self.rowKeys {
+                await readList(of: row, lists, on: instance)
+            }
+        }
+        return client
+    }
+
+    private func change(_ row: Int, _ lists: Cache<Int, Int>, on instance: Instance) async {
+        if recorder.oneIn(8) {
+            await rows.change(row, .init("lists.invalidateAll", .bestEffort), on: instance) { _ in await lists.invalidateAll() }
+        } else {
+            await rows.change(row, .init("lists.invalidateTag", .bestEffort), on: instance) { _ in
+                await lists.invalidate(tagged: "row:\(row)")
+            }
+        }
+    }
+
+    private func readList(of row: Int, _ lists: Cache<Int, Int>, on instance: Instance) async {
+        let list = row * Self.listsPerRow + recorder.number(in: 0..<Self.listsPerRow)
+        await rows.read(row, .init("lists.get", .load), on: instance) { try await lists.get(list) }
+    }
+
+    func violations(in history: History) -> [String] {
+        // Every peer acknowledges a tag removal, so the near cache adds no lag.
+        var freshness = Freshness(.primaryBackup)
+        freshness.writerSeesChange = true
+        return rows.violations(of: freshness, in: history)
+    }
+}

@@ -1,0 +1,96 @@
+import PeerCacheCore
+
+/// The error of a query that the simulated database fails on purpose.
+struct DatabaseFailure: Error {}
+
+/// Numbers the changes of each key, and records the version that each read returned. It also serves as the database of the loaders.
+final class VersionLedger: Sendable {
+    private struct Change {
+        let version: Int
+        let isRemoval: Bool
+        let call: Recorder.CallIndex
+    }
+
+    private struct Read {
+        let key: Int
+        let version: Int?
+        let call: Recorder.CallIndex
+    }
+
+    private struct State {
+        var changes: [Int: [Change]] = [:]
+        var reads: [Read] = []
+    }
+
+    private let recorder: Recorder
+    private let state = Lock(State())
+
+    init(_ recorder: Recorder) {
+        self.recorder = recorder
+    }
+
+    // MARK: The database
+
+    /// The number of changes that have begun. A key that was never changed has version 0.
+    func version(of key: Int) -> Int {
+        state.withLock { $0.changes[key]?.count ?? 0 }
+    }
+
+    /// Reads a version as a loader does. Some queries are slow, so that changes and faults overtake them, and some fail.
+    func query(_ key: Int) async throws -> Int {
+        await recorder.sleep(upTo: .milliseconds(2))
+        let version = version(of: key)
+        await recorder.sleep(upTo: recorder.oneIn(8) ? .milliseconds(600) : .milliseconds(5))
+        if recorder.oneIn(40) {
+            throw DatabaseFailure()
+        }
+        return version
+    }
+
+    // MARK: Calls
+
+    /// Commits the key's next version, and passes it to `body`, which tells the cache.
+    func change(
+        _ key: Int,
+        _ operation: Call.Operation,
+        isRemoval: Bool = false,
+        on instance: Instance,
+        _ body: (_ version: Int) async throws -> Void
+    ) async {
+        let call = recorder.beginCall(operation, key: key, on: instance)
+        let change = Change(version: version(of: key) + 1, isRemoval: isRemoval, call: call)
+        state.withLock { $0.changes[key, default: []].append(change) }
+        await recorder.run(call) {
+            try await body(change.version)
+            return change.version
+        }
+    }
+
+    func read(_ key: Int, _ operation: Call.Operation, on instance: Instance, _ body: () async throws -> Int?) async {
+        await read([key], operation, on: instance) { try await body().map { [key: $0] } ?? [:] }
+    }
+
+    func read(_ keys: [Int], _ operation: Call.Operation, on instance: Instance, _ body: () async throws -> [Int: Int]) async {
+        let call = recorder.beginCall(operation, key: keys[0], on: instance)
+        guard let versions = await recorder.run(call, body) else { return }
+        let reads = keys.map { Read(key: $0, version: versions[$0], call: call) }
+        state.withLock { $0.reads += reads }
+    }
+
+    /// The call that made the key's latest change.
+    func latestChange(of key: Int) -> Call? {
+        state.withLock { $0.changes[key]?.last }.map { change in recorder.update { $0.calls[change.call] } }
+    }
+
+    // MARK: Checking
+
+    func violations(of freshness: Freshness, in history: History) -> [String] {
+        let state = state.withLock { $0 }
+        let changes = state.changes.mapValues { changes in
+            changes.map { Freshness.Change(version: $0.version, isRemoval: $0.isRemoval, call: history.calls[$0.call]) }
+        }
+        return state.reads.compactMap { read in
+            freshness.violation(by: history.calls[read.call], returning: read.version, after: changes[read.key] ?? [], in: history)
+        }
+    }
+}

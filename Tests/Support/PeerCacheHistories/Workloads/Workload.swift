@@ -1,0 +1,65 @@
+import PeerCache
+
+/// The part of the simulated application that uses one feature, and checks that feature's guarantees afterwards.
+protocol Workload: Sendable {
+    /// Registers the workload's caches with a peer that has not started yet.
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client
+
+    /// Returns a description of each broken guarantee.
+    func violations(in history: History) -> [String]
+}
+
+/// What a ``Workload`` does on one instance.
+struct Client: Sendable {
+    typealias Action = @Sendable () async -> Void
+
+    /// Makes one random call.
+    var makeCall: Action
+    /// Makes one random call on an instance that forms a cluster of its own.
+    var makeCallWhileSeparated: Action = {}
+    /// Runs on one instance before the first episode.
+    var prepare: Action = {}
+    /// Runs on every instance after the last episode, and reads everything.
+    var readAll: Action = {}
+    /// Runs for as long as the instance does, and ends when it is cancelled.
+    var runService: Action = {}
+}
+
+extension Scenario {
+    func makeWorkloads(_ recorder: Recorder) -> [any Workload] {
+        features.flatMap { makeWorkloads(for: $0, recorder) }
+    }
+
+    private func makeWorkloads(for feature: Feature, _ recorder: Recorder) -> [any Workload] {
+        switch feature {
+        case .loadedValues:
+            [LoadedValues.ordinary(copies: copies, recorder)]
+        case .writtenValues:
+            [WrittenValues.ordinary(copies: copies, recorder)]
+        case .sessions:
+            [WrittenValues.sessions(named: "sessions", recorder)]
+        case .strictValues:
+            [StrictValues(recorder)]
+        case .strictLoads:
+            [LoadedValues.strict(recorder)]
+        case .counters:
+            [Counters(recorder)]
+        case .tags:
+            [TaggedValues(copies: copies, recorder)]
+        case .dependencies:
+            [DerivedValues(copies: copies, recorder)]
+        case .everywhere:
+            [EverywhereValue(recorder)]
+        case .rateLimits:
+            [RateLimits(recorder)]
+        case .singletons:
+            [Singletons(recorder), Claims(recorder)]
+        case .fullStore:
+            [Flood(of: .loadedValues, recorder), WrittenValues.sessions(named: "idle-sessions", recorder)]
+        case .hotSessions:
+            [Flood(of: .writtenValues, recorder), HotSessions(recorder)]
+        case .regions:
+            [LoadedValues.acrossRegions(recorder), WrittenValues.acrossRegions(recorder)]
+        }
+    }
+}

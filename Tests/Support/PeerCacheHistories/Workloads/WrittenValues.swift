@@ -1,0 +1,125 @@
+import PeerCache
+
+/// Values that exist only in the cache, such as sessions. Each key has one writer at a time, so its versions have a known order.
+struct WrittenValues: Workload {
+    /// The three calls that the workload makes, on a cache or on a session store.
+    private struct Store: Sendable {
+        let get: @Sendable (_ key: Int) async throws -> Int?
+        let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
+        let remove: @Sendable (_ key: Int) async throws -> Void
+    }
+
+    private static let busyKeys = 0..<12
+    /// These keys are written once and rarely read, so only replication and eviction decide whether they survive.
+    private static let idleKeys = 12..<40
+    /// The value that a separated instance writes to idle keys. The established cluster's values must win the merge.
+    private static let foreignVersion = -1
+    /// A write without a response cannot take effect later than this after its start.
+    private static let lateWriteWindow = Deployment.requestTimeout + .seconds(1)
+
+    private let name: String
+    private let freshness: Freshness
+    private let recorder: Recorder
+    private let values: VersionLedger
+    private let makeStore: @Sendable (CachePeer) -> Store
+
+    private init(name: String, freshness: Freshness, _ recorder: Recorder, makeStore: @escaping @Sendable (CachePeer) -> Store) {
+        self.name = name
+        self.freshness = freshness
+        self.recorder = recorder
+        self.makeStore = makeStore
+        values = VersionLedger(recorder)
+    }
+
+    private init(name: String, options: CacheOptions, freshness: Freshness, _ recorder: Recorder) {
+        self.init(name: name, freshness: freshness, recorder) { peer in
+            let cache = peer.cache(name, key: Int.self, value: Int.self, options: options)
+            return Store(get: { try await cache.get($0) }, set: { try await cache.set($0, $1) }, remove: { try await cache.remove($0) })
+        }
+    }
+
+    static func ordinary(copies: Int, _ recorder: Recorder) -> WrittenValues {
+        var freshness = Freshness(.primaryBackup)
+        freshness.durability = .onceReplicated
+        freshness.lag = LoadedValues.nearFor
+        // Without this option, a read that reaches no replica would look like a lost value.
+        let options = CacheOptions(copies: copies, throwsIfUnreachable: true)
+        return WrittenValues(name: "values", options: options, freshness: freshness, recorder)
+    }
+
+    static func acrossRegions(_ recorder: Recorder) -> WrittenValues {
+        WrittenValues(name: "regional-values", options: CacheOptions(acrossRegions: .values), freshness: .acrossRegions, recorder)
+    }
+
+    static func sessions(named name: String, _ recorder: Recorder) -> WrittenValues {
+        var freshness = Freshness(.primaryBackup)
+        freshness.durability = .onceAcknowledged
+        return WrittenValues(name: name, freshness: freshness, recorder) { peer in
+            let sessions = SessionStore(peer, name: name, options: .sessions(ttl: .hours(1)))
+            return Store(
+                get: { try await sessions.get("session-\($0)") },
+                set: { try await sessions.set("session-\($0)", $1) },
+                remove: { try await sessions.remove("session-\($0)") }
+            )
+        }
+    }
+
+    func makeClient(_ peer: CachePeer, on instance: Instance) -> Client {
+        let store = makeStore(peer)
+        var client = Client { await makeCall(store, on: instance) }
+        client.makeCallWhileSeparated = { await overwriteIdleKey(store, on: instance) }
+        client.prepare = {
+            for key in Self.idleKeys {
+                await set(key, store, on: instance)
+            }
+        }
+        client.readAll = {
+            for key in Self.busyKeys.lowerBound..<Self.idleKeys.upperBound {
+                await get(key, store, on: instance)
+            }
+        }
+        return client
+    }
+
+    private func makeCall(_ store: Store, on instance: Instance) async {
+        let key = recorder.number(in: Self.busyKeys)
+        switch recorder.number(in: 0..<20) {
+        case 0 where !hasWriter(key):
+            await values.change(key, .init("\(name).remove", .write), isRemoval: true, on: instance) { _ in try await store.remove(key) }
+        case 1...6 where !hasWriter(key):
+            await set(key, store, on: instance)
+        case 7:
+            await get(recorder.number(in: Self.idleKeys), store, on: instance)
+        default:
+            await get(key, store, on: instance)
+        }
+    }
+
+    /// Whether an earlier write of the key is still running, or could still take effect.
+    private func hasWriter(_ key: Int) -> Bool {
+        guard let latest = values.latestChange(of: key), latest.outcome != .succeeded else { return false }
+        let writerEndedAt = recorder.update { $0.lifetimes[latest.instance].endedAt }
+        return recorder.now < min(latest.end, writerEndedAt) + Self.lateWriteWindow
+    }
+
+    private func get(_ key: Int, _ store: Store, on instance: Instance) async {
+        await values.read(key, .init("\(name).get", .read), on: instance) { try await store.get(key) }
+    }
+
+    private func set(_ key: Int, _ store: Store, on instance: Instance) async {
+        await values.change(key, .init("\(name).set", .write), on: instance) { version in try await store.set(key, version) }
+    }
+
+    private func overwriteIdleKey(_ store: Store, on instance: Instance) async {
+        // If the established cluster has lost a value, the merge rightly adds the separated instance's.
+        let history = recorder.history
+        guard !history.mayLoseData(from: history.calls[0].start, to: recorder.now) else { return }
+        let key = recorder.number(in: Self.idleKeys)
+        let call = recorder.beginCall(.init("\(name).set", .write), key: key, on: instance)
+        await recorder.run(call) { try await store.set(key, Self.foreignVersion) }
+    }
+
+    func violations(in history: History) -> [String] {
+        values.violations(of: freshness, in: history)
+    }
+}
