@@ -187,6 +187,7 @@ let testTargets: [Target] = [
     tests(of: "PeerCacheProtocol", "PeerCacheSimulation", "PeerCacheStoreFixtures", "PeerCacheWireSamples", "CPeerCacheAllocationCounter"),
     tests(of: "PeerCacheNearCache", "PeerCacheTestTools", "CPeerCacheAllocationCounter"),
     tests(of: "PeerCacheSimulation", "PeerCacheWireSamples"),
+    tests(of: "PeerCacheHistories"),
     tests(of: "PeerCacheTransport", "PeerCacheTestTools", "PeerCacheWireSamples", "CPeerCacheTestResolver"),
     tests(of: "PeerCacheMessagePack", "PeerCacheTestSupport"),
     tests(of: "PeerCacheRedisClient", "PeerCacheTestSupport"),

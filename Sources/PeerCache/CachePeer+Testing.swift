@@ -62,6 +62,9 @@ extension CachePeer {
     /// Whether this peer has joined or founded a cluster, and is in contact with that cluster's majority.
     package var isAuthoritative: Bool { cluster.lifecycle.isRunning && !engine.replicator.lease.hasLapsed }
 
+    /// Describes a broken invariant of the store's internal structures, or is nil if they are intact.
+    package var storeDefect: String? { engine.store.checkInvariants() }
+
     package var isObserver: Bool { cluster.isObserver }
 
     /// This peer's placement digest and the IDs of the members that it considers present. Peers that have converged return the same result.

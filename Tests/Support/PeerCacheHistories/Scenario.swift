@@ -31,6 +31,7 @@ package struct Scenario: Sendable, CustomStringConvertible {
     /// The replicas of the caches that do not use a preset.
     let copies: Int
     let detectsFailuresFast: Bool
+    let evictsLeastRecentlyUsed: Bool
     /// The longest time that a client waits between two calls.
     let thinkTimeMax: Duration
 
@@ -48,7 +49,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
         features = feature.map { [$0] } ?? drawnFeatures
         copies = 2 + random.below(2)
         detectsFailuresFast = random.below(3) > 0
-        thinkTimeMax = .milliseconds([60, 200, 500][random.below(3)])
+        evictsLeastRecentlyUsed = random.below(3) == 0
+        thinkTimeMax = .milliseconds([100, 300, 800][random.below(3)])
 
         let drawnCount = [2, 3, 3, 3, 4, 4, 5, 5][random.below(8)]
         let allowsPair = episode.map(Self.pairEpisodes.contains) ?? true

@@ -2,6 +2,7 @@
 // the guarantees of the manual. A `Scenario` is drawn from a seed, a `Deployment` runs its instances, an `EpisodePlayer` injects the faults,
 // and each `Workload` uses and checks one feature. `peercache-sim` is its command line.
 
+import PeerCache
 import PeerCacheTestRuntime
 
 /// Runs the history of one ``Scenario``.
@@ -45,6 +46,9 @@ package struct Simulation: Sendable {
             violations.append("\(error)")
         }
         for instance in deployment.running {
+            if let defect = instance.peer?.storeDefect {
+                violations.append("The store of instance \(instance.number) is damaged: \(defect)")
+            }
             instance.kill()
         }
 

@@ -106,8 +106,10 @@ package final class TestRuntime: Sendable {
     private let state = Lock(State())
     private let random: Lock<SplitMix64>
     private let wallStartNanoseconds: Int64
+    private let yieldsToOtherThreads: Bool
 
-    private init(seed: UInt64, wallStartNanoseconds: Int64) {
+    private init(seed: UInt64, wallStartNanoseconds: Int64, yieldsToOtherThreads: Bool) {
+        self.yieldsToOtherThreads = yieldsToOtherThreads
         random = Lock(SplitMix64(seed: seed))
         self.wallStartNanoseconds = wallStartNanoseconds
     }
@@ -115,14 +117,14 @@ package final class TestRuntime: Sendable {
     /// Runs `body`, and every task that it starts, on a new runtime.
     package static func run(_ body: @Sendable () async throws -> Void) async throws {
         let now = Int64(ClusterClock.wallMilliseconds) * 1_000_000
-        try await TestRuntime(seed: PeerRandom.number(), wallStartNanoseconds: now).run(body)
+        try await TestRuntime(seed: PeerRandom.number(), wallStartNanoseconds: now, yieldsToOtherThreads: true).run(body)
     }
 
     /// Runs `body` on a new runtime whose behavior depends only on `seed`.
     ///
     /// The order of a dictionary differs between processes unless `SWIFT_DETERMINISTIC_HASHING` is set, so a replay needs that variable.
     package static func run(seed: UInt64, _ body: @Sendable (TestRuntime) async throws -> Void) async throws {
-        let runtime = TestRuntime(seed: seed, wallStartNanoseconds: seededWallStartNanoseconds)
+        let runtime = TestRuntime(seed: seed, wallStartNanoseconds: seededWallStartNanoseconds, yieldsToOtherThreads: false)
         try await runtime.run {
             // An executor preference takes effect at the next suspension. Until then, `body` would race with the runtime's thread.
             await Task.yield()
@@ -196,7 +198,9 @@ package final class TestRuntime: Sendable {
         }
         if !hadThread {
             let thread = Thread {
-                Self.lowerThreadPriority()
+                if self.yieldsToOtherThreads {
+                    Self.lowerThreadPriority()
+                }
                 CurrentRuntime.withSimulated(self) {
                     while let work = self.takeWork() {
                         work()

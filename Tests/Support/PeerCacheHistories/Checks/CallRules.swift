@@ -28,9 +28,9 @@ package enum CallRules {
             [.pause, .throttling, .storm].contains(fault.kind) && fault.victims.contains(call.instance) && fault.overlaps(call)
         }
         guard !processMayHaveStopped else { return false }
-        let limit = call.operation.kind == .load ? loadDurationMax : Deployment.requestTimeout + deadlineOverrun
+        let stepLimit = call.operation.kind == .load ? loadDurationMax : Deployment.requestTimeout + deadlineOverrun
         let end = min(call.end, history.lifetimes[call.instance].endedAt)
-        return end - call.start > limit
+        return end - call.start > stepLimit * call.operation.stepsMax
     }
 
     private static func failsWithoutCause(_ call: Call, in history: History) -> Bool {

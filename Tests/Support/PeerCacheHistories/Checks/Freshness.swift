@@ -69,7 +69,7 @@ package struct Freshness: Sendable {
     private func versionOfMiss(by read: Call, after changes: [Change], in history: History) -> Int? {
         guard durability != .none else { return nil }
         let explanation = changes.last { change in
-            change.call.start < read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
+            change.call.start <= read.end && (change.isRemoval || mayBeLost(change.call, before: read, in: history))
         }
         return explanation?.version ?? 0
     }

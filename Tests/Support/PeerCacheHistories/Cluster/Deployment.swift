@@ -79,6 +79,7 @@ final class Deployment: Sendable {
         configuration.identity.name = "instance \(instance.number)"
         configuration.identity.region = instance.region
         configuration.memory = .megabytes(4)
+        configuration.eviction = scenario.evictsLeastRecentlyUsed ? .lru : .tinyLFU
         configuration.requestTimeout = Self.requestTimeout
         configuration.isolationTimeout = Self.isolationTimeout
         configuration.failureDetection = scenario.detectsFailuresFast ? .fast : .standard

@@ -20,8 +20,11 @@ package struct Call: Sendable, CustomStringConvertible {
 
         package let name: String
         package let kind: Kind
+        /// The number of cache calls that the operation can make, one after another. Each has its own deadline.
+        package let stepsMax: Int
 
-        package init(_ name: String, _ kind: Kind) {
+        package init(_ name: String, _ kind: Kind, stepsMax: Int = 1) {
+            self.stepsMax = stepsMax
             self.name = name
             self.kind = kind
         }

@@ -13,7 +13,9 @@ final class Flood: Workload {
     private static let valueBytes = 4_000
     private static let valuesPerCall = 8
     /// Enough calls to fill the stores of the largest cluster.
-    private static let initialCallCount = 400
+    private static let initialCallCount = 200
+    /// A faster flood would replace a whole store before an owner has told its replicas which keys it has served.
+    private static let initialCallInterval = Duration.milliseconds(10)
 
     private let kind: Kind
     private let recorder: Recorder
@@ -33,6 +35,7 @@ final class Flood: Workload {
         client.prepare = {
             for _ in 0..<Self.initialCallCount {
                 await self.add(value, to: cache, on: instance)
+                await self.recorder.sleep(for: Self.initialCallInterval)
             }
         }
         return client

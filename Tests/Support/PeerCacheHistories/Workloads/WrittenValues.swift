@@ -7,6 +7,8 @@ struct WrittenValues: Workload {
         let get: @Sendable (_ key: Int) async throws -> Int?
         let set: @Sendable (_ key: Int, _ version: Int) async throws -> Void
         let remove: @Sendable (_ key: Int) async throws -> Void
+        /// A session can be stored under two keys and has a removal marker, so each of its calls has several steps.
+        var stepsMax = (get: 1, set: 1, remove: 1)
     }
 
     private static let busyKeys = 0..<12
@@ -59,7 +61,8 @@ struct WrittenValues: Workload {
             return Store(
                 get: { try await sessions.get("session-\($0)") },
                 set: { try await sessions.set("session-\($0)", $1) },
-                remove: { try await sessions.remove("session-\($0)") }
+                remove: { try await sessions.remove("session-\($0)") },
+                stepsMax: (get: 3, set: 3, remove: 9)
             )
         }
     }
@@ -85,7 +88,9 @@ struct WrittenValues: Workload {
         let key = recorder.number(in: Self.busyKeys)
         switch recorder.number(in: 0..<20) {
         case 0 where !hasWriter(key):
-            await values.change(key, .init("\(name).remove", .write), isRemoval: true, on: instance) { _ in try await store.remove(key) }
+            await values.change(key, .init("\(name).remove", .write, stepsMax: store.stepsMax.remove), isRemoval: true, on: instance) { _ in
+                try await store.remove(key)
+            }
         case 1...6 where !hasWriter(key):
             await set(key, store, on: instance)
         case 7:
@@ -103,11 +108,13 @@ struct WrittenValues: Workload {
     }
 
     private func get(_ key: Int, _ store: Store, on instance: Instance) async {
-        await values.read(key, .init("\(name).get", .read), on: instance) { try await store.get(key) }
+        await values.read(key, .init("\(name).get", .read, stepsMax: store.stepsMax.get), on: instance) { try await store.get(key) }
     }
 
     private func set(_ key: Int, _ store: Store, on instance: Instance) async {
-        await values.change(key, .init("\(name).set", .write), on: instance) { version in try await store.set(key, version) }
+        await values.change(key, .init("\(name).set", .write, stepsMax: store.stepsMax.set), on: instance) { version in
+            try await store.set(key, version)
+        }
     }
 
     private func overwriteIdleKey(_ store: Store, on instance: Instance) async {
@@ -115,7 +122,7 @@ struct WrittenValues: Workload {
         let history = recorder.history
         guard !history.mayLoseData(from: history.calls[0].start, to: recorder.now) else { return }
         let key = recorder.number(in: Self.idleKeys)
-        let call = recorder.beginCall(.init("\(name).set", .write), key: key, on: instance)
+        let call = recorder.beginCall(.init("\(name).set", .write, stepsMax: store.stepsMax.set), key: key, on: instance)
         await recorder.run(call) { try await store.set(key, Self.foreignVersion) }
     }
 

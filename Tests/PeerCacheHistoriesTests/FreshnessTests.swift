@@ -1,0 +1,60 @@
+import PeerCacheHistories
+import PeerCacheTestTraits
+import Testing
+
+@Suite(.parallel) struct FreshnessTests {
+    /// Whether a read may miss a change that instance 0 has made.
+    private func allows(
+        _ freshness: Freshness,
+        changeAt changed: Int,
+        readAt start: Int,
+        on reader: InstanceNumber = 1,
+        returning version: Int? = 0,
+        fault: Episode.Kind? = nil
+    ) -> Bool {
+        let change = Freshness.Change(version: 1, call: HistoryFixture.call(.write, on: 0, changed...changed + 1))
+        let read = HistoryFixture.call(.read, on: reader, start...start + 1)
+        return freshness.violation(by: read, returning: version, after: [change], in: HistoryFixture.history(fault: fault)) == nil
+    }
+
+    @Test func readMustSeeAChangeThatWasConfirmedBeforeIt() {
+        #expect(allows(Freshness(.primaryBackup), changeAt: 100, readAt: 100))
+        #expect(!allows(Freshness(.primaryBackup), changeAt: 100, readAt: 102))
+        #expect(allows(Freshness(.primaryBackup), changeAt: 100, readAt: 102, returning: 1))
+    }
+
+    @Test func lagAppliesOnlyToOtherInstances() {
+        var freshness = Freshness(.primaryBackup)
+        freshness.lag = .seconds(1)
+        freshness.writerSeesChange = true
+        #expect(allows(freshness, changeAt: 100, readAt: 1_000))
+        #expect(!allows(freshness, changeAt: 100, readAt: 1_200))
+        #expect(!allows(freshness, changeAt: 100, readAt: 1_000, on: 0))
+    }
+
+    @Test func faultExcusesOnlyTheChangesThatItCouldHaveHeldUp() {
+        let freshness = Freshness(.primaryBackup)
+        #expect(allows(freshness, changeAt: 11_000, readAt: 12_000, fault: .partition))
+        #expect(!allows(freshness, changeAt: 5_000, readAt: 12_000, fault: .partition))
+        #expect(!allows(freshness, changeAt: 11_000, readAt: 30_000, fault: .partition))
+        #expect(!allows(freshness, changeAt: 11_000, readAt: 12_000, fault: .deploy))
+        #expect(!allows(Freshness(.strict), changeAt: 11_000, readAt: 12_000, fault: .partition))
+    }
+
+    @Test func afterFailoverOnlyAnInstanceThatIsCutOffMayBeStale() {
+        let freshness = Freshness(.primaryBackup)
+        #expect(!allows(freshness, changeAt: 16_000, readAt: 17_000, fault: .partition))
+        #expect(allows(freshness, changeAt: 16_000, readAt: 17_000, on: 2, fault: .partition))
+        #expect(!allows(freshness, changeAt: 16_000, readAt: 20_001, on: 2, fault: .pause))
+    }
+
+    @Test func acknowledgedValueMayBeLostOnlyInAStorm() {
+        var freshness = Freshness(.primaryBackup)
+        freshness.durability = .onceAcknowledged
+        #expect(!allows(freshness, changeAt: 9_900, readAt: 30_000, returning: nil, fault: .kill))
+        #expect(allows(freshness, changeAt: 9_900, readAt: 30_000, returning: nil, fault: .storm))
+        freshness.durability = .onceReplicated
+        #expect(allows(freshness, changeAt: 9_900, readAt: 30_000, returning: nil, fault: .kill))
+        #expect(!allows(freshness, changeAt: 5_000, readAt: 30_000, returning: nil, fault: .kill))
+    }
+}
