@@ -36,6 +36,8 @@ package struct Scenario: Sendable, CustomStringConvertible {
     let thinkTimeMax: Duration
 
     private static let regionEpisodes: [Episode.Kind] = [.deploy, .kill, .machineLoss, .pause, .flakyConnections, .regionOutage]
+    /// With three instances, these faults move the victim's keys to their replicas without transferring any data.
+    private static let failoverEpisodes: [Episode.Kind] = [.machineLoss, .pause, .partition, .firewall]
     /// Two instances cannot tell which of them is cut off, so they are only tested with the faults that they promise to survive.
     private static let pairEpisodes: [Episode.Kind] = [.deploy, .scaling, .kill, .killAfterReset, .throttling, .flakyConnections]
 
@@ -58,6 +60,9 @@ package struct Scenario: Sendable, CustomStringConvertible {
         if features == [.regions] {
             instanceCount = 3
             kinds = Self.regionEpisodes
+        } else if features == [.hotSessions] {
+            instanceCount = 3
+            kinds = Self.failoverEpisodes
         } else if drawnCount == 2, allowsPair {
             instanceCount = 2
             kinds = Self.pairEpisodes

@@ -24,6 +24,8 @@ final class Deployment: Sendable {
 
     static let requestTimeout = Duration.seconds(2)
     static let isolationTimeout = Duration.seconds(30)
+    /// A storm, or a crash in a cluster of two, can lose the quorum of a strict cache. No other fault lasts this long for two peers.
+    private static let strictResetAfter = Duration.seconds(40)
     private static let firstPort = 7_000
     private static let wallClockErrorMax = Duration.seconds(2)
     private static let delayBetweenRegions = Duration.milliseconds(40)
@@ -84,6 +86,7 @@ final class Deployment: Sendable {
         configuration.isolationTimeout = Self.isolationTimeout
         configuration.failureDetection = scenario.detectsFailuresFast ? .fast : .standard
         configuration.minimumPeers = 2
+        configuration.strictResetAfter = Self.strictResetAfter
         configuration.eventLoopGroup = instance.process.makeEventLoop()
         configuration.logger = Logger(label: "instance \(instance.number)") { [recorder] in TraceLogHandler(label: $0, recorder: recorder) }
         configuration.discovery = .custom(Discovery(deployment: self, region: instance.region, asker: instance))

@@ -28,6 +28,7 @@ struct HotSessions: Workload {
     func violations(in history: History) -> [String] {
         var freshness = Freshness(.primaryBackup)
         freshness.durability = .onceAcknowledged
-        return sessions.violations(of: freshness, in: history)
+        // Once the victim returns or is replaced, slots are transferred into a full store, which may evict any value.
+        return sessions.violations(of: freshness, in: history, until: history.episodes.first?.repairedAt ?? .never)
     }
 }

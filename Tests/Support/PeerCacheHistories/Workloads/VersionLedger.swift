@@ -84,12 +84,14 @@ final class VersionLedger: Sendable {
 
     // MARK: Checking
 
-    func violations(of freshness: Freshness, in history: History) -> [String] {
+    /// - Parameter end: Reads that end after this time are not checked.
+    func violations(of freshness: Freshness, in history: History, until end: SimulatedTime = .never) -> [String] {
         let state = state.withLock { $0 }
         let changes = state.changes.mapValues { changes in
             changes.map { Freshness.Change(version: $0.version, isRemoval: $0.isRemoval, call: history.calls[$0.call]) }
         }
-        return state.reads.compactMap { read in
+        let reads = state.reads.filter { history.calls[$0.call].end <= end }
+        return reads.compactMap { read in
             freshness.violation(by: history.calls[read.call], returning: read.version, after: changes[read.key] ?? [], in: history)
         }
     }
