@@ -54,13 +54,6 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
             ]
         ),
-        .executableTarget(
-            name: "peercache-sim",
-            dependencies: [
-                .product(name: "_PeerCacheBenchSupport", package: "PeerCache"),
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ]
-        ),
     ],
     swiftLanguageModes: [.v6]
 )

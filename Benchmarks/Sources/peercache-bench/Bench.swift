@@ -13,7 +13,7 @@ struct Bench: AsyncParsableCommand {
             ThreeCommand.self, RedisCommand.self,
             CopiesCommand.self, EncryptionCommand.self, SizeCommand.self, MemoryCommand.self, FootprintCommand.self, ExpiryCommand.self,
             HitRatioCommand.self, GossipCommand.self, DependenciesCommand.self,
-            ReplicasCommand.self, MembersCommand.self, EverywhereCommand.self, DeployCommand.self, ScrapeCommand.self, ResultsCommand.self,
+            MembersCommand.self, EverywhereCommand.self, DeployCommand.self, ScrapeCommand.self, ResultsCommand.self,
             LimitsCommand.self, ChannelsCommand.self,
             // The remaining subcommands run as child processes of the benchmarks above.
             MemoryPartCommand.self, RpcPeerCommand.self, MemberCommand.self, EverywhereMemberCommand.self, DeployPeerCommand.self,
