@@ -1,4 +1,3 @@
-import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 

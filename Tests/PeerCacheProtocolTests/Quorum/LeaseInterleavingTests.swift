@@ -1,4 +1,3 @@
-import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
@@ -8,7 +7,7 @@ import PeerCacheTestTraits
     let b = 1
     let c = 2
 
-    private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> ScriptedQuorum {
+    private func stage(_ mutant: QuorumMutant? = nil) throws -> ScriptedQuorum {
         var stage = try ScriptedQuorum(peers: 3, mutant: mutant)
         stage.table([a, b, c])
         stage.settle([a, b, c])
@@ -16,7 +15,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// The key is removed after the loader has read its row. The randomized simulation detects this test's mutant with seed 70.
+    /// The key is removed after the loader has read its row.
     @Test func loadThatBeganBeforeRemovalDoesNotUndoIt() throws {
         try expectViolation(of: .leaseAtEnd) { mutant in
             var stage = try stage(mutant)

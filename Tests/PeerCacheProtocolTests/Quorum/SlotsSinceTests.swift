@@ -1,6 +1,5 @@
 @testable import PeerCacheCore
 @testable import PeerCacheProtocol
-import PeerCacheSimulation
 import PeerCacheTestTools
 import PeerCacheTestTraits
 import PeerCacheWireSamples

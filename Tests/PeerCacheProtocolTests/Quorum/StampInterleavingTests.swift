@@ -1,5 +1,4 @@
 import PeerCacheCore
-import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
@@ -10,7 +9,7 @@ import PeerCacheTestTraits
     let c = 2
 
     /// Returns three voters that all store the value 1.
-    private func stage(_ mutant: QuorumScenario.Mutant?, offsets: [UInt64] = [0, 0, 0]) throws -> ScriptedQuorum {
+    private func stage(_ mutant: QuorumMutant?, offsets: [UInt64] = [0, 0, 0]) throws -> ScriptedQuorum {
         var stage = try ScriptedQuorum(offsets: offsets, mutant: mutant)
         stage.table([a, b, c])
         stage.settle([a, b, c])
@@ -19,7 +18,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// The first writer's clock is ahead of the second writer's clock. The randomized simulation detects this test's mutant with seed 13.
+    /// The first writer's clock is ahead of the second writer's clock.
     @Test func writerWithSlowClockCreatesStampAboveEarlierWrite() throws {
         try expectViolation(of: .onePhaseStamp) { mutant in
             var stage = try stage(mutant)
@@ -33,7 +32,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In the mutant, a retried write gets a new stamp. The randomized simulation detects this mutant with seed 29.
+    /// In the mutant, a retried write gets a new stamp.
     @Test func retriedWriteKeepsItsStamp() throws {
         try expectViolation(of: .restampOnRefusal) { mutant in
             var stage = try stage(mutant)
@@ -49,10 +48,9 @@ import PeerCacheTestTraits
         }
     }
 
-    /// In both mutants, a read returns before its value has been written back to the voters. The randomized simulation detects both mutants
-    /// with seed 1,229.
-    @Test(arguments: [QuorumScenario.Mutant.noWriteBack, .lateWriteBack])
-    func laterReadNeverReturnsOlderValue(_ mutant: QuorumScenario.Mutant) throws {
+    /// In both mutants, a read returns before its value has been written back to the voters.
+    @Test(arguments: [QuorumMutant.noWriteBack, .lateWriteBack])
+    func laterReadNeverReturnsOlderValue(_ mutant: QuorumMutant) throws {
         try expectViolation(of: mutant) { mutant in
             var stage = try stage(mutant)
             stage.set(2, at: a, asking: [a, b], reaching: [a])
@@ -123,15 +121,6 @@ import PeerCacheTestTraits
             return nil
         }
     }
-}
-
-/// Runs a schedule with and without a mutant, which is a deliberate bug in the protocol. Expects a consistency violation only in the run
-/// with the mutant.
-func expectViolation(of mutant: QuorumScenario.Mutant, _ play: (QuorumScenario.Mutant?) throws -> String?) throws {
-    let problem = try play(nil)
-    #expect(problem == nil)
-    let finding = try play(mutant)
-    #expect(finding != nil, "\(mutant) causes no violation")
 }
 
 /// Returns every permutation of three roles, because some schedules depend on which peer is contacted first.

@@ -1,5 +1,4 @@
 import PeerCacheProtocol
-import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
@@ -12,7 +11,7 @@ import PeerCacheTestTraits
     let e = 4
 
     /// Returns a cluster in which `voters` (by default A, B and C) are voting and store the value 1. The other peers are not members yet.
-    private func stage(_ peers: Int, _ mutant: QuorumScenario.Mutant? = nil, voters: [Int] = [0, 1, 2]) throws -> ScriptedQuorum {
+    private func stage(_ peers: Int, _ mutant: QuorumMutant? = nil, voters: [Int] = [0, 1, 2]) throws -> ScriptedQuorum {
         var stage = try ScriptedQuorum(offsets: Array(repeating: 0, count: peers), minimumPeers: 3, mutant: mutant)
         stage.table(voters)
         stage.settle(voters)
@@ -22,7 +21,7 @@ import PeerCacheTestTraits
     }
 
     /// Runs a schedule in which peer C misses a write and peer A then dies. A read then queries C and the peer that replaced A.
-    private func violation(afterDeathOf a: Int, _ b: Int, _ c: Int, _ mutant: QuorumScenario.Mutant?) throws -> String? {
+    private func violation(afterDeathOf a: Int, _ b: Int, _ c: Int, _ mutant: QuorumMutant?) throws -> String? {
         var stage = try stage(3, mutant)
         stage.set(2, at: a, asking: [a, b])
         stage.lose()
@@ -46,8 +45,7 @@ import PeerCacheTestTraits
         #expect(stage.violation == nil)
     }
 
-    /// In the mutant, a new voter starts voting without contacting the former voters. The randomized simulation detects this mutant with
-    /// seed 1.
+    /// In the mutant, a new voter starts voting without contacting the former voters.
     @Test func emptyPeerDoesNotVoteImmediately() throws {
         try expectViolation(of: .votesAtOnce) { mutant in try violation(afterDeathOf: a, b, c, mutant) }
     }
@@ -59,7 +57,7 @@ import PeerCacheTestTraits
         }
     }
 
-    /// Each side of a partition agrees on its own placement. The randomized simulation detects this test's mutant with seed 25.
+    /// Each side of a partition agrees on its own placement.
     @Test func partitionWithTooFewFormerVotersDoesNotVote() throws {
         try expectViolation(of: .placementCheckOnly) { mutant in
             var stage = try stage(5, mutant)

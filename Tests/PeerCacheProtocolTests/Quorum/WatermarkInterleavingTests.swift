@@ -1,4 +1,3 @@
-import PeerCacheSimulation
 import Testing
 import PeerCacheTestTraits
 
@@ -9,7 +8,7 @@ import PeerCacheTestTraits
     let c = 2
 
     /// Returns three voters that all store the value 1.
-    private func stage(_ mutant: QuorumScenario.Mutant? = nil) throws -> ScriptedQuorum {
+    private func stage(_ mutant: QuorumMutant? = nil) throws -> ScriptedQuorum {
         var stage = try ScriptedQuorum(peers: 3, mutant: mutant)
         stage.table([a, b, c])
         stage.settle([a, b, c])
@@ -18,7 +17,7 @@ import PeerCacheTestTraits
         return stage
     }
 
-    /// In the mutant, an eviction does not raise the eviction watermark. The randomized simulation detects this mutant with seed 417.
+    /// In the mutant, an eviction does not raise the eviction watermark.
     @Test func voterThatDroppedNewerEntryCannotConfirmOlderValue() throws {
         try expectViolation(of: .dropWithoutFloor) { mutant in
             var stage = try stage(mutant)
@@ -100,8 +99,7 @@ import PeerCacheTestTraits
     }
 
     /// A key has been removed. The new voter X first fetches the data of peer B, which still has the value. X then fetches the data of peer
-    /// A, which has evicted the tombstone. With the `mixed` profile, the randomized simulation needs 8,253 histories to detect this test's
-    /// mutant.
+    /// A, which has evicted the tombstone.
     @Test func mergeDiscardsEntryIfAnotherSourceDroppedNewerOne() throws {
         try expectViolation(of: .blindFloorMerge) { mutant in
             for (a, b, c) in permutations(a, b, c) {
