@@ -43,36 +43,3 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
         return sequence.pointee.load(ordering: .relaxed) == number
     }
 }
-
-/// Tells lock-free readers which hits would change the eviction order. A reader takes the shard's lock only to record such a hit.
-struct HitFilter: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
-    let word: UnsafeMutablePointer<Atomic<UInt32>>
-
-    /// Special values of `word`. They are above 255, so they cannot be confused with an ``EraClock`` reading.
-    private static let eachHit: UInt32 = 256
-    private static let unsaturated: UInt32 = 257
-
-    /// Asks readers to report only an entry's first hit in this era of the ``EraClock``.
-    func set(_ era: UInt8) {
-        word.pointee.store(UInt32(era), ordering: .relaxed)
-    }
-
-    func setEachHit() {
-        word.pointee.store(Self.eachHit, ordering: .relaxed)
-    }
-
-    /// Asks readers to report hits on entries whose frequency counter is not yet saturated.
-    func setUnsaturated() {
-        word.pointee.store(Self.unsaturated, ordering: .relaxed)
-    }
-
-    /// Returns whether a hit must be reported. `tail` is the word of the entry's header that holds its state and time of last use.
-    @inline(__always)
-    func shouldRecordHit(_ tail: UInt32) -> Bool {
-        let word = word.pointee.load(ordering: .relaxed)
-        if word < Self.eachHit {
-            return tail &>> 24 != word
-        }
-        return word == Self.eachHit || PolicyState.afterHit(UInt8(truncatingIfNeeded: tail &>> 16)) != nil
-    }
-}

@@ -1,49 +1,6 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// The metadata of one 16 KiB page. It is protected by the lock of the shard that owns the page, or by the pool's lock.
-struct PageRecord {
-    /// The page's neighbours in a list, or zero at either end. The list belongs to a size class, the pool or the decommitted pages.
-    var next: UInt32 = 0
-    var previous: UInt32 = 0
-    /// The first item in the page's free list, as `offsetInPage / 8`, or ``none`` if that list is empty. Never-used items are not listed.
-    var free: UInt16 = 0
-    var used: UInt16 = 0
-    /// The number of distinct items that have been allocated since the shard took the page.
-    var highWaterMark: UInt16 = 0
-    var sizeClass: UInt8 = 0
-    var isClosed = false
-
-    static let none = UInt16.max
-}
-
-extension UnsafeMutablePointer<PageRecord> {
-    /// Inserts an unlinked page at the front of a list.
-    @inline(__always)
-    func link(_ page: UInt32, to head: inout UInt32) {
-        self[Int(page)].next = head
-        self[Int(page)].previous = 0
-        if head != 0 {
-            self[Int(head)].previous = page
-        }
-        head = page
-    }
-
-    @inline(__always)
-    func unlink(_ page: UInt32, from head: inout UInt32) {
-        let next = self[Int(page)].next
-        let previous = self[Int(page)].previous
-        if next != 0 {
-            self[Int(next)].previous = previous
-        }
-        if previous != 0 {
-            self[Int(previous)].next = next
-        } else {
-            head = next
-        }
-    }
-}
-
 /// The page allocator of a store. It reserves one address range and divides it into 16 KiB pages, which shards take from a shared pool.
 ///
 /// Page `n` starts at `base + n * pageBytes`, and numbering starts at 1, so offset 0 is never valid. Memory is charged to the budget before

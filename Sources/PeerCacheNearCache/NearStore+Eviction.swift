@@ -1,0 +1,82 @@
+internal import Synchronization
+
+// MARK: Capacity and eviction
+
+extension NearStore {
+    static let evictionsPerLock = 64
+
+    /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
+    func isWithinEntryLimit(_ charge: Int) -> Bool {
+        charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
+    }
+
+    /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
+    func reserve(_ charge: Int) -> Bool {
+        guard Self.add(1, to: entries, max: limits.entriesMax) else { return false }
+        if Self.add(charge, to: cost, max: limits.costMax) {
+            return true
+        }
+        entries.subtract(1, ordering: .relaxed)
+        return false
+    }
+
+    private static func add(_ amount: Int, to total: borrowing Atomic<Int>, max limit: Int) -> Bool {
+        var seen = total.load(ordering: .relaxed)
+        while true {
+            guard amount <= limit - seen else { return false }
+            let (exchanged, original) = total.weakCompareExchange(expected: seen, desired: seen + amount, ordering: .relaxed)
+            if exchanged {
+                return true
+            }
+            seen = original
+        }
+    }
+
+    /// Returns whether a shard has at least the average number of entries. If it has fewer, an insertion evicts from another shard. That
+    /// keeps the shards balanced, and lets the store work even if it has fewer entries than shards.
+    func hasAtLeastAverageCount(_ shard: NearShard) -> Bool {
+        shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
+    }
+
+    /// Removes a record and releases its capacity. The caller must hold the shard's lock.
+    func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
+        shard.remove(position, out: &out)
+        if let removed = out.records.last {
+            releaseCapacity(removed)
+        }
+    }
+
+    /// Evicts one entry. The caller must hold the shard's lock.
+    func evict(
+        from shard: NearShard,
+        forFrequency frequency: UInt8,
+        nowMilliseconds: UInt64,
+        out: inout NearRetired
+    ) -> NearShard.Eviction {
+        let eviction = shard.evict(forFrequency: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
+        if eviction == .evicted, let evicted = out.records.last {
+            releaseCapacity(evicted)
+        }
+        return eviction
+    }
+
+    /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty, or if the candidates for
+    /// eviction are used more often than the new entry. The caller must not hold any shard's lock.
+    func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
+        for _ in 0..<shardCount {
+            let shard = shard(at: nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
+            shard.lock.lock()
+            let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out)
+            shard.lock.unlock()
+            if eviction != .empty {
+                return eviction == .evicted
+            }
+        }
+        return false
+    }
+
+    func releaseCapacity(_ record: NearRecord) {
+        entries.subtract(1, ordering: .relaxed)
+        cost.subtract(record.cost, ordering: .relaxed)
+    }
+}

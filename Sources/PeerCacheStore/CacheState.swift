@@ -1,0 +1,54 @@
+internal import Synchronization
+
+/// A cache's settings and *watermark*, shared by all shards. Clearing the cache removes the entries with stamps up to the watermark.
+struct CacheState: ~Copyable {
+    /// The clock part of the watermark's stamp. It decreases only if the peer's clock moves backwards. The stamp's other part, the origin,
+    /// does not fit into this atomic, so the table's lock protects it. Comparisons only need the origin if the clocks are equal.
+    let watermarkClock = Atomic<UInt64>(0)
+    /// The quota in bytes, or 0 if the cache has none.
+    let quota = Atomic<Int>(0)
+    /// Whether the cache's values begin with a ``SourceVersion``.
+    let isVersioned = Atomic<Bool>(false)
+    /// How long values are kept after their TTL so that they can be served stale, in ticks of 64 ms.
+    let staleWindow = Atomic<UInt32>(0)
+}
+
+/// The usage counters of one cache in one shard. Any thread may read them. They are only written under the shard's lock, so updates need no
+/// read-modify-write instructions.
+struct CacheCounts: ~Copyable {
+    private let entries = Atomic<Int>(0)
+    private let tombstones = Atomic<Int>(0)
+    private let bytes = Atomic<Int>(0)
+    private let valueBytes = Atomic<Int>(0)
+    private let evictions = Atomic<Int>(0)
+
+    var currentEvictions: Int { evictions.load(ordering: .relaxed) }
+
+    @inline(__always)
+    func addEviction() {
+        evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
+    }
+
+    /// The bytes used by values, without tombstones. A cache's quota applies to this amount.
+    var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
+
+    @inline(__always)
+    func add(bytes more: Int, isTombstone: Bool, sign: Int) {
+        bytes.store(bytes.load(ordering: .relaxed) &+ more, ordering: .relaxed)
+        if isTombstone {
+            tombstones.store(tombstones.load(ordering: .relaxed) &+ sign, ordering: .relaxed)
+        } else {
+            entries.store(entries.load(ordering: .relaxed) &+ sign, ordering: .relaxed)
+            valueBytes.store(valueBytes.load(ordering: .relaxed) &+ more, ordering: .relaxed)
+        }
+    }
+
+    var usage: CacheUsage {
+        CacheUsage(
+            entries: entries.load(ordering: .relaxed),
+            tombstones: tombstones.load(ordering: .relaxed),
+            bytes: bytes.load(ordering: .relaxed),
+            valueBytes: currentValueBytes
+        )
+    }
+}

@@ -1,0 +1,223 @@
+internal import PeerCacheCore
+
+/// The sampled keys and the three models of a `MissRatioEstimator`. Models 0, 1 and 2 simulate 0.5, 1 and 2 times the store's memory.
+///
+/// Do not make this type private. Without whole-module optimisation, Swift 6.3.1 would emit a second destructor that never returns.
+struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only accessed under the lock of `MissRatioEstimator`.
+    private let policies: UnsafeMutablePointer<EvictionPolicy>
+    private let keys: UnsafeMutablePointer<SampledKey>
+    private let links: UnsafeMutablePointer<SampledLink>
+    /// The heads of the hash table's collision chains.
+    private let chains: UnsafeMutablePointer<UInt16>
+    private let chainMask: Int
+    private let countMax: Int
+    /// Positions `1...used` of `keys` have been allocated at least once.
+    private var used = 0
+    private var free = 0
+    private var count = 0
+    var capacities: ModelCapacities
+    private(set) var estimate = MissRatioEstimate()
+
+    /// The bytes per key, including its list links and its share of the hash table.
+    static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
+
+    /// - Parameter countMax: The maximum number of keys, which must not exceed 65,534.
+    init(countMax: Int, policy: PolicyKind, capacities: ModelCapacities) {
+        self.countMax = countMax
+        self.capacities = capacities
+        let count = countMax + 1
+        let chainCount = ByteStore.powerOfTwo(atMost: count)
+        keys = .allocate(capacity: count)
+        links = .allocate(capacity: 3 * count)
+        links.initialize(repeating: SampledLink(), count: 3 * count)
+        chains = .allocate(capacity: chainCount)
+        chains.initialize(repeating: 0, count: chainCount)
+        chainMask = chainCount - 1
+        policies = .allocate(capacity: 3)
+        for model in 0..<3 {
+            (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true))
+        }
+    }
+
+    deinit {
+        for model in 0..<3 {
+            policies[model].releaseMemory(SampleMemory())
+        }
+        policies.deinitialize(count: 3)
+        policies.deallocate()
+        keys.deallocate()
+        links.deallocate()
+        chains.deallocate()
+    }
+
+    var isFull: Bool { free == 0 && used == countMax }
+    var isSparse: Bool { 8 * count < countMax }
+
+    @inline(__always)
+    private func entries(_ model: Int) -> SampledEntries {
+        SampledEntries(keys: keys, links: links + model * (countMax + 1))
+    }
+
+    @inline(__always)
+    private func isResident(_ handle: UInt32, in model: Int) -> Bool {
+        entries(model).queue(handle) != 0
+    }
+
+    // MARK: Events
+
+    /// - Parameter samplingThreshold: Keys whose hash is below this value are sampled. The rate is `samplingThreshold / UInt32.max`.
+    mutating func read(_ hash: UInt32, _ samplingThreshold: UInt32, now: Tick) {
+        let handle = find(hash)
+        guard handle != 0 else { return }
+        let key = keys[Int(handle)]
+        if key.expires, now.isAtOrAfter(Tick(key.expiry)) {
+            return drop(handle)
+        }
+        let weight = Double(UInt32.max) / Double(max(1, samplingThreshold))
+        let half = isResident(handle, in: 0)
+        let same = isResident(handle, in: 1)
+        let double = isResident(handle, in: 2)
+        // The estimates can also decrease, because a smaller model may contain a key that a larger model has evicted.
+        if same != half {
+            estimate.lostByHalf += same ? weight : -weight
+        }
+        if double != same {
+            estimate.gainedByDouble += double ? weight : -weight
+        }
+        // Simulate a load in each model that misses the key.
+        if half {
+            policies[0].hit(handle, era: 0, entries(0))
+        } else {
+            insert(handle, into: 0, samplingThreshold, explicit: false)
+        }
+        if same {
+            policies[1].hit(handle, era: 0, entries(1))
+        } else {
+            insert(handle, into: 1, samplingThreshold, explicit: false)
+        }
+        if double {
+            policies[2].hit(handle, era: 0, entries(2))
+        } else {
+            insert(handle, into: 2, samplingThreshold, explicit: false)
+        }
+    }
+
+    mutating func recordWrite(_ hash: UInt32, _ samplingThreshold: UInt32, cost: Int, expiry: Tick?, explicit: Bool) {
+        var handle = find(hash)
+        if handle == 0 {
+            guard let newHandle = addSample(hash) else { return }
+            handle = newHandle
+        }
+        let costBefore = Int(keys[Int(handle)].cost)
+        keys[Int(handle)].cost = UInt32(clamping: cost)
+        keys[Int(handle)].expiry = expiry?.value ?? 0
+        keys[Int(handle)].expires = expiry != nil
+        for model in 0..<3 {
+            if !isResident(handle, in: model) {
+                insert(handle, into: model, samplingThreshold, explicit: explicit)
+            } else if explicit || cost != costBefore {
+                policies[model].replaced(handle, costBefore: costBefore, explicit: explicit, era: 0, entries(model))
+            }
+        }
+    }
+
+    mutating func remove(_ hash: UInt32) {
+        let handle = find(hash)
+        if handle != 0 {
+            drop(handle)
+        }
+    }
+
+    /// Drops the keys that are no longer sampled after the threshold has been lowered.
+    mutating func retain(below samplingThreshold: UInt32) {
+        guard used > 0 else { return }
+        for handle in 1...UInt32(used)
+        where keys[Int(handle)].hash >= samplingThreshold && (0..<3).contains(where: { isResident(handle, in: $0) }) {
+            drop(handle)
+        }
+    }
+
+    /// Inserts a key into a model. An entry that is larger than the whole model is inserted too, because it would fit in the real store.
+    private mutating func insert(_ handle: UInt32, into model: Int, _ samplingThreshold: UInt32, explicit: Bool) {
+        let entries = entries(model)
+        let cost = entries.cost(handle)
+        let costMax = Int(Double(capacities[model]) * Double(samplingThreshold) / Double(UInt32.max))
+        while policies[model].cost + cost > costMax {
+            let victim = policies[model].victim(incoming: cost, era: 0, entries)
+            if victim == 0 {
+                break
+            }
+            policies[model].removed(victim, entries)
+            if !(0..<3).contains(where: { isResident(victim, in: $0) }) {
+                removeSample(victim)
+            }
+        }
+        policies[model].inserted(handle, explicit: explicit, era: 0, entries)
+        if policies[model].isResizeDue {
+            policies[model].resize(SampleMemory())
+        }
+    }
+
+    private mutating func drop(_ handle: UInt32) {
+        for model in 0..<3 {
+            policies[model].removed(handle, entries(model))
+        }
+        removeSample(handle)
+    }
+
+    // MARK: Keys
+
+    private func find(_ hash: UInt32) -> UInt32 {
+        var position = Int(chains[Int(hash) & chainMask])
+        while position != 0, keys[position].hash != hash {
+            position = Int(keys[position].next)
+        }
+        return UInt32(position)
+    }
+
+    private mutating func addSample(_ hash: UInt32) -> UInt32? {
+        let position: Int
+        if free != 0 {
+            position = free
+            free = Int(keys[free].next)
+        } else {
+            guard used < countMax else { return nil }
+            used += 1
+            position = used
+        }
+        count += 1
+        let chain = Int(hash) & chainMask
+        (keys + position).initialize(to: SampledKey(hash: hash, next: chains[chain]))
+        chains[chain] = UInt16(position)
+        return UInt32(position)
+    }
+
+    /// Frees a key that is no longer in any model.
+    private mutating func removeSample(_ handle: UInt32) {
+        let position = Int(handle)
+        let chain = Int(keys[position].hash) & chainMask
+        let next = keys[position].next
+        if chains[chain] == UInt16(position) {
+            chains[chain] = next
+        } else {
+            var other = Int(chains[chain])
+            while other != 0, keys[other].next != UInt16(position) {
+                other = Int(keys[other].next)
+            }
+            keys[other].next = next
+        }
+        keys[position].next = UInt16(free)
+        free = position
+        count -= 1
+    }
+}
+
+private struct SampleMemory: PolicyMemory {
+    func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
+        .allocate(byteCount: bytes, alignment: LineTable.lineBytes)
+    }
+
+    func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {
+        memory.deallocate()
+    }
+}

@@ -1,0 +1,35 @@
+internal import PeerCacheCore
+
+/// The result of an optimistic read, with a snapshot of the entry's header if the key was found.
+struct OptimisticRead {
+    enum Outcome {
+        case hit
+        case miss
+        case needsLock
+    }
+
+    var outcome: Outcome
+    var handle: UInt32 = 0
+    var valueBytes: UInt32 = 0
+    var expiry: UInt32 = 0
+    var clock: UInt64 = 0
+    var origin: UInt32 = 0
+    /// The entry's cache index, state and time of last use (see ``EraClock``), packed as in `EntryRef`.
+    var tail: UInt32 = 0
+
+    private var state: EntryRef.State { EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
+
+    @inline(__always)
+    func isUnreadable(at now: Tick) -> Bool {
+        state.isTombstone || state.expires && now.isAtOrAfter(Tick(expiry))
+    }
+
+    var info: EntryInfo {
+        EntryInfo(
+            stamp: Stamp(clock: clock, origin: origin),
+            expiry: state.expires ? Tick(expiry) : nil,
+            valueBytes: Int(valueBytes),
+            isTombstone: state.isTombstone
+        )
+    }
+}

@@ -1,0 +1,64 @@
+/// One generation of a ``TagRemovalLog``. This hash table uses linear probing and has a fixed size, so its memory use is known exactly.
+///
+/// The table is indexed by the lower half of a tag's hash, so that a lookup also finds truncated tags (``HashedTag/isTruncated``).
+struct TagRemovalTable: Sendable {
+    private struct Slot {
+        var tag = HashedTag(rawValue: 0)
+        /// Zero marks an empty slot.
+        var clock: UInt64 = 0
+        var cache = CacheIndex(0)
+    }
+
+    static let slotBytes = MemoryLayout<Slot>.stride
+
+    private var slots: [Slot]
+    private var count = 0
+
+    /// - Parameter slotCount: Zero or a power of two. At most half of the slots are used, so every probe ends at an empty slot.
+    init(slotCount: Int = 0) {
+        slots = Array(repeating: Slot(), count: slotCount)
+    }
+
+    var slotCount: Int { slots.count }
+
+    static func charge(slotCount: Int) -> Int {
+        slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes)
+    }
+
+    func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
+        count > 0 && slots[probe(tag) { $0.cache == cache && $0.clock >= clock && $0.tag.matches(tag) }].clock != 0
+    }
+
+    /// Whether the table has this record, or a later one for the same tag.
+    func contains(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
+        count > 0 && slots[probe(record.tag) { $0.cache == cache && $0.tag == record.tag }].clock >= record.clock
+    }
+
+    /// Adds a record, or raises the clock of an existing one. Returns false if the table is full.
+    mutating func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
+        guard !slots.isEmpty else { return false }
+        let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
+        if slots[index].clock == 0 {
+            guard count < slots.count / 2 else { return false }
+            count += 1
+        }
+        slots[index] = Slot(tag: record.tag, clock: max(slots[index].clock, record.clock), cache: cache)
+        return true
+    }
+
+    func forEach(_ body: (CacheIndex, TagRemovalRecord) -> Void) {
+        for slot in slots where slot.clock != 0 {
+            body(slot.cache, TagRemovalRecord(tag: slot.tag, clock: slot.clock))
+        }
+    }
+
+    /// Returns the index of the first matching slot in the tag's probe sequence, or of the empty slot that ends the sequence.
+    private func probe(_ tag: HashedTag, matching isMatch: (Slot) -> Bool) -> Int {
+        let mask = slots.count - 1
+        var index = Int(truncatingIfNeeded: (UInt64(tag.lowerHalf) &* 0x9E37_79B9_7F4A_7C15) >> 32) & mask
+        while slots[index].clock != 0, !isMatch(slots[index]) {
+            index = (index + 1) & mask
+        }
+        return index
+    }
+}
