@@ -6,8 +6,12 @@ package struct BucketIndex: Hashable, Sendable {
     @inlinable package static var perSlot: Int { 8 }
     @inlinable package static var count: Int { Slot.count * perSlot }
 
+    /// The number of hash bits that select a bucket: 14 for the slot, and 3 for the bucket within the slot.
+    @inlinable static var bits: Int { 17 }
+
+    /// Creates the bucket of a key, from the top bits of its hash.
     @inlinable package init(hash: UInt64) {
-        index = Int(truncatingIfNeeded: hash >> 47)
+        index = Int(truncatingIfNeeded: hash >> (64 - UInt64(Self.bits)))
     }
 
     @inlinable package init?(index: Int) {

@@ -1,5 +1,8 @@
 /// The network address of a peer. It consists of a host name or IP address and a TCP port. An IPv6 address is stored without brackets.
 package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConvertible {
+    /// DNS limits a name to this length.
+    private static let hostBytesMax = 255
+
     package var host: String
     package var port: UInt16
 
@@ -10,7 +13,10 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
 
     /// Parses `host:port`. An IPv6 address must be in brackets.
     package init?(_ text: String) {
-        guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]), port > 0 else { return nil }
+        guard let colon = text.lastIndex(of: ":") else { return nil }
+        let portText = text[text.index(after: colon)...]
+        guard let port = UInt16(portText), port > 0 else { return nil }
+
         var host = text[..<colon]
         if host.hasPrefix("[") {
             guard host.hasSuffix("]") else { return nil }
@@ -18,18 +24,23 @@ package struct PeerAddress: Hashable, Comparable, Sendable, CustomStringConverti
         } else if host.contains(":") {
             return nil  // An IPv6 address without brackets is ambiguous.
         }
-        guard !host.isEmpty, host.utf8.count <= 255, Self.isHost(host) else { return nil }
+        guard !host.isEmpty, host.utf8.count <= Self.hostBytesMax, Self.isHost(host) else { return nil }
         self.init(host: String(host), port: port)
     }
 
     /// Returns whether `text` could be a host. A host has no brackets or whitespace. If it has colons, it has at least two, as in IPv6.
     package static func isHost(_ text: some StringProtocol) -> Bool {
-        !text.contains { $0.isWhitespace || $0 == "[" || $0 == "]" } && text.count { $0 == ":" } != 1
+        let hasForbiddenCharacter = text.contains { $0.isWhitespace || $0 == "[" || $0 == "]" }
+        let colonCount = text.count { $0 == ":" }
+        return !hasForbiddenCharacter && colonCount != 1
     }
 
     package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     package static func < (left: PeerAddress, right: PeerAddress) -> Bool {
-        left.host != right.host ? left.host < right.host : left.port < right.port
+        if left.host != right.host {
+            return left.host < right.host
+        }
+        return left.port < right.port
     }
 }

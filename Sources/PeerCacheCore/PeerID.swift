@@ -17,7 +17,10 @@ package struct PeerID: Hashable, Comparable, Sendable, CustomStringConvertible {
     @inlinable package var originTag: UInt32 { UInt32(truncatingIfNeeded: low) }
 
     @inlinable package static func < (left: PeerID, right: PeerID) -> Bool {
-        left.high != right.high ? left.high < right.high : left.low < right.low
+        if left.high != right.high {
+            return left.high < right.high
+        }
+        return left.low < right.low
     }
 
     @usableFromInline package var description: String { Self.hexadecimal(high) + Self.hexadecimal(low) }

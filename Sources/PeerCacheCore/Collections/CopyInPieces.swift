@@ -3,8 +3,10 @@ extension UnsafeMutableRawPointer {
     /// times slower on AMD Zen 3. The slowdown occurs if the target is up to 31 bytes further into its memory page than the source is. For
     /// reports from other systems, see github.com/microsoft/STL/issues/5658.
     package func copyInPieces(from source: UnsafeRawPointer, byteCount: Int) {
-        for offset in stride(from: 0, to: byteCount, by: 2048) {
-            (self + offset).copyMemory(from: source + offset, byteCount: min(2048, byteCount - offset))
+        let pieceBytes = 2048
+        for offset in stride(from: 0, to: byteCount, by: pieceBytes) {
+            let length = min(pieceBytes, byteCount - offset)
+            (self + offset).copyMemory(from: source + offset, byteCount: length)
         }
     }
 }

@@ -9,7 +9,10 @@ package struct SlotSet: Hashable, Sendable {
     private var words: [UInt64]
     package private(set) var count = 0
 
-    private static let none = [UInt64](repeating: 0, count: Slot.count / 64)
+    private static let slotsPerWord = 64
+    private static let bytesPerWord = 8
+    /// All empty sets share this array until they are changed.
+    private static let none = [UInt64](repeating: 0, count: Slot.count / slotsPerWord)
 
     /// Creates an empty set without allocating.
     package init() {
@@ -24,7 +27,8 @@ package struct SlotSet: Hashable, Sendable {
         }
         guard bytes.count == Self.byteCount else { return nil }
         for position in words.indices {
-            words[position] = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: position * 8, as: UInt64.self))
+            let word = bytes.loadUnaligned(fromByteOffset: position * Self.bytesPerWord, as: UInt64.self)
+            words[position] = UInt64(littleEndian: word)
             count += words[position].nonzeroBitCount
         }
     }
@@ -46,27 +50,39 @@ package struct SlotSet: Hashable, Sendable {
         return [UInt8](unsafeUninitializedCapacity: Self.byteCount) { buffer, initialized in
             let bytes = UnsafeMutableRawBufferPointer(buffer)
             for (position, word) in words.enumerated() {
-                bytes.storeBytes(of: word.littleEndian, toByteOffset: position * 8, as: UInt64.self)
+                bytes.storeBytes(of: word.littleEndian, toByteOffset: position * Self.bytesPerWord, as: UInt64.self)
             }
             initialized = Self.byteCount
         }
     }
 
+    /// Returns the position of the word that has the slot's bit.
+    private static func position(of slot: Slot) -> Int {
+        slot.index / slotsPerWord
+    }
+
+    /// Returns a word in which only the slot's bit is set.
+    private static func mask(of slot: Slot) -> UInt64 {
+        1 << UInt64(slot.index % slotsPerWord)
+    }
+
     package func contains(_ slot: Slot) -> Bool {
-        words[slot.index >> 6] >> UInt64(slot.index & 63) & 1 == 1
+        (words[Self.position(of: slot)] & Self.mask(of: slot)) != 0
     }
 
     package mutating func insert(_ slot: Slot) {
         if contains(slot) {
             return
         }
-        words[slot.index >> 6] = words[slot.index >> 6] | 1 << UInt64(slot.index & 63)
+        let position = Self.position(of: slot)
+        words[position] = words[position] | Self.mask(of: slot)
         count += 1
     }
 
     package mutating func remove(_ slot: Slot) {
         guard contains(slot) else { return }
-        words[slot.index >> 6] = words[slot.index >> 6] & ~(1 << UInt64(slot.index & 63))
+        let position = Self.position(of: slot)
+        words[position] = words[position] & ~Self.mask(of: slot)
         count -= 1
     }
 
@@ -126,10 +142,10 @@ package struct SlotSet: Hashable, Sendable {
             }
             var rest = word
             while rest != 0, slots.count < limit {
-                if let slot = Slot(index: position << 6 | rest.trailingZeroBitCount) {
+                if let slot = Slot(index: position * Self.slotsPerWord + rest.trailingZeroBitCount) {
                     slots.append(slot)
                 }
-                rest &= rest - 1
+                rest &= rest - 1  // Clear the lowest set bit.
             }
         }
         return slots

@@ -60,7 +60,8 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sequence,
 
     @inlinable func index(of key: Key) -> Int? {
         let index = position(of: key)
-        return index < keyStorage.count && keyStorage[index] == key ? index : nil
+        guard index < keyStorage.count, keyStorage[index] == key else { return nil }
+        return index
     }
 
     @inlinable package mutating func updateAll(_ change: (Key, inout Value) -> Void) {
