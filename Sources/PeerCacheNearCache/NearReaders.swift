@@ -41,23 +41,25 @@ package struct NearReaders {
     /// - Returns: `nil` if another thread shares this thread's slot and is using it. The caller must then take a lock instead.
     @inline(__always)
     package func enter() -> ReaderSlot? {
-        let line = slot(Int(truncatingIfNeeded: peercache_thread_number()) & (Self.slotCount &- 1))
-        let seen = epoch.pointee.load(ordering: .acquiring)
+        let threadNumber = Int(truncatingIfNeeded: peercache_thread_number())
+        let readerSlot = slot(threadNumber & (Self.slotCount &- 1))
+        let readerEpoch = epoch.pointee.load(ordering: .acquiring)
         // This pairs with the fence in `advance`. Either the writer sees that this reader is active, or this reader sees that the writer's
         // entries have been unlinked.
-        guard line.pointee.compareExchange(expected: 0, desired: seen, ordering: .sequentiallyConsistent).exchanged else { return nil }
+        let attempt = readerSlot.pointee.compareExchange(expected: 0, desired: readerEpoch, ordering: .sequentiallyConsistent)
+        guard attempt.exchanged else { return nil }
         #if !arch(x86_64)
         atomicMemoryFence(ordering: .sequentiallyConsistent)  // On other architectures, the exchange alone may not order later loads.
         #endif
-        return line
+        return readerSlot
     }
 
     /// Ends a read. The caller retains the value during the read. Without the fence, the optimiser could move that retain past the end of
     /// the read, when a writer may already have freed the value. A releasing store alone does not prevent this reordering.
     @inline(__always)
-    package func leave(_ line: ReaderSlot) {
+    package func leave(_ readerSlot: ReaderSlot) {
         atomicMemoryFence(ordering: .releasing)
-        line.pointee.store(0, ordering: .relaxed)
+        readerSlot.pointee.store(0, ordering: .relaxed)
     }
 
     var currentEpoch: UInt64 { epoch.pointee.load(ordering: .relaxed) }
@@ -68,10 +70,11 @@ package struct NearReaders {
         var oldest = epoch.pointee.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         // Thread n uses slot n modulo `slotCount`. Slots beyond the number of threads have never been used, so they are skipped.
-        for number in 0..<min(Self.slotCount, Int(peercache_thread_count()) + 1) {
-            let seen = slot(number).pointee.load(ordering: .acquiring)
-            if seen != 0 {
-                oldest = min(oldest, seen)
+        let usedSlots = min(Self.slotCount, Int(peercache_thread_count()) + 1)
+        for number in 0..<usedSlots {
+            let readerEpoch = slot(number).pointee.load(ordering: .acquiring)
+            if readerEpoch != 0 {
+                oldest = min(oldest, readerEpoch)
             }
         }
         return oldest

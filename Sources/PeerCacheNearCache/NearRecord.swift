@@ -1,29 +1,56 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-#if canImport(Darwin)
-internal import Darwin
-#elseif canImport(Glibc)
-internal import Glibc
-#elseif canImport(Musl)
-internal import Musl
-#endif
-
 /// One near-cache entry, packed into the eight words of a cache line. The compiler does no reference counting for this type, so records can
 /// be moved by copying words. Code that removes a record from a shard must call `destroy()` to release the object and free the key.
 struct NearRecord {
     static let wordCount = 8
-    /// Keys up to this length are stored inline. A longer key is copied to the heap, and word 6 holds its address.
+    /// Keys up to this length are stored inline. A longer key is copied to the heap, and the record holds its address.
     static let inlineKeyBytesMax = 20
     static let keyBytesMax = Int(UInt16.max)
     /// The latest possible expiry, which is about 9,000 years in milliseconds.
     static let expiresMax: UInt64 = 0xFFFF_FFFF_FFFF
 
-    /// - Word 0: the key's hash.
-    /// - Word 1: a retained reference to the object.
-    /// - Word 2: the 16-bit epoch (see ``NearStore``), and the expiry in milliseconds on the monotonic clock.
-    /// - Words 3 and 4: the stamp's clock, the stamp's origin, and the entry's cost.
-    /// - Words 5 to 7: a ``PackedKey``.
+    /// The position of each word in a record.
+    enum Word {
+        /// The key's hash.
+        static let hash = 0
+        /// A retained reference to the object.
+        static let object = 1
+        /// A ``Lifetime``.
+        static let lifetime = 2
+        /// The stamp's clock.
+        static let clock = 3
+        /// The stamp's origin in the lower half, and the entry's cost in the upper half.
+        static let originAndCost = 4
+        /// The three words of a ``PackedKey``.
+        static let keyHeader = 5
+        static let keyFirst = 6
+        static let keySecond = 7
+    }
+
+    /// The word that says how long an entry is valid. The lower 48 bits are its expiry, and the upper 16 bits are its epoch.
+    struct Lifetime {
+        private static let epochShift: UInt64 = 48
+
+        let bits: UInt64
+
+        init(bits: UInt64) {
+            self.bits = bits
+        }
+
+        init(epoch: UInt16, expires: UInt64) {
+            bits = (UInt64(epoch) &<< Self.epochShift) | min(expires, NearRecord.expiresMax)
+        }
+
+        /// The expiry in milliseconds on the monotonic clock.
+        var expires: UInt64 { bits & NearRecord.expiresMax }
+        /// The epoch of the key's slot and cache when the value was requested (see ``NearStore``).
+        var epoch: UInt16 { UInt16(truncatingIfNeeded: bits &>> Self.epochShift) }
+    }
+
+    private static let costShift: UInt64 = 32
+
     var words = SIMD8<UInt64>(repeating: 0)
     /// The time up to which the expiry can be extended. Hits do not need it, so it is stored outside the cache line.
     let deadline: UInt64
@@ -42,18 +69,23 @@ struct NearRecord {
         deadline: UInt64
     ) {
         self.deadline = min(deadline, Self.expiresMax)
-        words[0] = hash
-        words[1] = UInt64(UInt(bitPattern: Unmanaged.passRetained(object).toOpaque()))
-        words[2] = UInt64(epoch) << 48 | min(expires, Self.expiresMax)
-        words[3] = stamp.clock
-        words[4] = UInt64(stamp.origin) | UInt64(UInt32(clamping: cost)) << 32
-        var packedKey = PackedKey(cache: cache, key: bytes)
+        words[Word.hash] = hash
+        let retainedObject = Unmanaged.passRetained(object).toOpaque()
+        words[Word.object] = UInt64(UInt(bitPattern: retainedObject))
+        words[Word.lifetime] = Lifetime(epoch: epoch, expires: expires).bits
+        words[Word.clock] = stamp.clock
+        let cappedCost = UInt64(UInt32(clamping: cost))
+        words[Word.originAndCost] = UInt64(stamp.origin) | (cappedCost << Self.costShift)
+
+        var keyWords = PackedKey(cache: cache, key: bytes).words
         if bytes.count > Self.inlineKeyBytesMax, let key = bytes.baseAddress {
             let copy = UnsafeMutableRawPointer.allocate(byteCount: bytes.count, alignment: 8)
             copy.copyMemory(from: key, byteCount: bytes.count)
-            packedKey.words.1 = UInt64(UInt(bitPattern: copy))
+            keyWords.first = UInt64(UInt(bitPattern: copy))
         }
-        (words[5], words[6], words[7]) = packedKey.words
+        words[Word.keyHeader] = keyWords.header
+        words[Word.keyFirst] = keyWords.first
+        words[Word.keySecond] = keyWords.second
     }
 
     /// Copies a record from a table. The caller must hold the shard's lock.
@@ -64,77 +96,33 @@ struct NearRecord {
         }
     }
 
-    var hash: UInt64 { words[0] }
+    var hash: UInt64 { words[Word.hash] }
 
     var object: Unmanaged<AnyObject>? {
-        UnsafeRawPointer(bitPattern: UInt(words[1])).map { Unmanaged.fromOpaque($0) }
+        UnsafeRawPointer(bitPattern: UInt(words[Word.object])).map { Unmanaged.fromOpaque($0) }
     }
 
-    var expires: UInt64 { words[2] & Self.expiresMax }
-    var epoch: UInt16 { UInt16(words[2] >> 48) }
-    var clock: UInt64 { words[3] }
-    var stamp: Stamp { Stamp(clock: words[3], origin: UInt32(truncatingIfNeeded: words[4])) }
+    private var lifetime: Lifetime { Lifetime(bits: words[Word.lifetime]) }
+
+    private var keyWords: PackedKey.Words {
+        PackedKey.Words(header: words[Word.keyHeader], first: words[Word.keyFirst], second: words[Word.keySecond])
+    }
+
+    var expires: UInt64 { lifetime.expires }
+    var epoch: UInt16 { lifetime.epoch }
+    var clock: UInt64 { words[Word.clock] }
+    var stamp: Stamp { Stamp(clock: clock, origin: UInt32(truncatingIfNeeded: words[Word.originAndCost])) }
     /// The entry's cost in bytes: `encodedBytes + key.count` + ``NearStore/overheadBytes``.
-    var cost: Int { Int(words[4] >> 32) }
-    var cache: UInt16 { UInt16(truncatingIfNeeded: words[5]) }
+    var cost: Int { Int(words[Word.originAndCost] >> Self.costShift) }
+    var cache: UInt16 { keyWords.cache }
     /// The lower half of the key's hash, which is stored in the table's index. The upper half selects the shard and the watermark.
-    var tag: UInt32 { UInt32(truncatingIfNeeded: words[0]) }
+    var tag: UInt32 { UInt32(truncatingIfNeeded: hash) }
 
     /// Releases the object, which may run user code in its `deinit`, and frees the key if it is not inline.
     func destroy() {
-        if Int(UInt16(truncatingIfNeeded: words[5] >> 16)) > Self.inlineKeyBytesMax {
-            UnsafeMutableRawPointer(bitPattern: UInt(words[6]))?.deallocate()
+        if keyWords.keyBytes > Self.inlineKeyBytesMax {
+            keyWords.keyAddress?.deallocate()
         }
         object?.release()
-    }
-
-    /// A cache index and a key, packed into a record's last three words. Keys are compared as whole words, because loading single bytes
-    /// from words that were just stored stalls the CPU.
-    /// - `words.0`: the cache index, the key's length, and key bytes 16 to 19.
-    /// - `words.1` and `words.2`: key bytes 0 to 15. If the key is too long to store inline, `words.1` is the key's address.
-    struct PackedKey {
-        fileprivate(set) var words: (UInt64, UInt64, UInt64)
-        private let key: UnsafeRawBufferPointer
-
-        /// - Parameter key: Must outlive this value. If the key exceeds ``NearRecord/inlineKeyBytesMax``, only its length is packed.
-        @inline(__always)
-        init(cache: UInt16, key: UnsafeRawBufferPointer) {
-            self.key = key
-            let count = key.count
-            words = (UInt64(cache) | UInt64(UInt16(clamping: count)) << 16, 0, 0)
-            guard count <= NearRecord.inlineKeyBytesMax else { return }
-            if count < 8 {
-                for index in 0..<count {
-                    words.1 |= UInt64(key[index]) << UInt64(8 &* index)
-                }
-                return
-            }
-            // To avoid reading past the key's end, a partial word is read by loading the key's last 8 bytes and shifting them.
-            words.1 = Self.word(key, at: 0)
-            if count > 16 {
-                words.2 = Self.word(key, at: 8)
-                words.0 |= (Self.word(key, at: count &- 8) &>> UInt64(8 &* (24 &- count))) &<< 32
-            } else if count > 8 {
-                words.2 = Self.word(key, at: count &- 8) &>> UInt64(8 &* (16 &- count))
-            }
-        }
-
-        @inline(__always)
-        private static func word(_ key: UnsafeRawBufferPointer, at offset: Int) -> UInt64 {
-            UInt64(littleEndian: key.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-        }
-
-        /// Returns whether a record's last three words have this cache index and key.
-        @inline(__always)
-        func isEqual(_ tail: (UInt64, UInt64, UInt64)) -> Bool {
-            guard tail.0 == words.0 else { return false }
-            if key.count <= NearRecord.inlineKeyBytesMax {
-                return tail.1 == words.1 && tail.2 == words.2
-            }
-            guard key.count <= NearRecord.keyBytesMax, let other = key.baseAddress,
-                let storedKey = UnsafeRawPointer(bitPattern: UInt(tail.1))
-            else { return false }
-            return memcmp(storedKey, other, key.count) == 0
-        }
     }
 }

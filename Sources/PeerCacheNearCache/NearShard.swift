@@ -6,8 +6,16 @@ internal import Synchronization
 /// Reads use a sequence lock (Boehm, "Can seqlocks get along with programming language memory models?", 2012). A writer makes the sequence
 /// odd, changes the table, and makes the sequence even again. A reader retries if the sequence changed during its lookup.
 struct NearShard {
-    private static let stateOffset = 128 + (MemoryLayout<NearLock.Storage>.size + 15) & ~15
-    static let stride = (stateOffset + MemoryLayout<State>.size + 127) & ~127
+    // A shard's memory starts with the two words that readers use: the sequence number and the table's address. The lock and the state
+    // start two cache lines later, because CPUs prefetch cache lines in pairs.
+    static let alignment = 128
+    private static let tableAddressOffset = 8
+    private static let lockOffset = 128
+    /// The state follows the lock, at the next multiple of 16 bytes.
+    private static let stateOffset = lockOffset + ((MemoryLayout<NearLock.Storage>.size + 15) & ~15)
+    /// The distance between two shards in memory.
+    static let stride = (stateOffset + MemoryLayout<State>.size + alignment - 1) & ~(alignment - 1)
+
     /// One eviction gives at most this many recently read records a second chance, so that an insertion does not scan the whole shard.
     private static let secondChancesMax = 64
     /// Eviction skips records that are used more often than the new key. After this many skips, the new entry is rejected.
@@ -16,6 +24,7 @@ struct NearShard {
     /// The state that the shard's lock protects.
     struct State {
         fileprivate(set) var count = 0
+        /// The position of the next record that the CLOCK algorithm examines.
         fileprivate var hand = 0
         fileprivate var sweepPosition = 0
         fileprivate var sketch = NearSketch()
@@ -38,7 +47,7 @@ struct NearShard {
 
     func initialize(watermarkCount: Int) {
         base.bindMemory(to: Atomic<UInt64>.self, capacity: 2).initialize(to: Atomic(0))
-        (base + 8).bindMemory(to: Atomic<UInt64>.self, capacity: 1).initialize(to: Atomic(0))
+        (base + Self.tableAddressOffset).bindMemory(to: Atomic<UInt64>.self, capacity: 1).initialize(to: Atomic(0))
         table = NearTable(slotCount: NearTable.slotsMin)
         lock.initialize()
         let watermarks = UnsafeMutableBufferPointer<Watermark>.allocate(capacity: watermarkCount)
@@ -58,19 +67,23 @@ struct NearShard {
     @inline(__always)
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { base.assumingMemoryBound(to: Atomic<UInt64>.self) }
 
+    private var tableAddress: UnsafeMutablePointer<Atomic<UInt64>> {
+        (base + Self.tableAddressOffset).assumingMemoryBound(to: Atomic<UInt64>.self)
+    }
+
     @inline(__always)
     private(set) var table: NearTable {
         get {
-            let address = (base + 8).assumingMemoryBound(to: Atomic<UInt64>.self).pointee.load(ordering: .acquiring)
+            let address = tableAddress.pointee.load(ordering: .acquiring)
             return NearTable(at: UnsafeMutableRawPointer(bitPattern: UInt(address)).unsafelyUnwrapped)  // `initialize` has set it.
         }
         nonmutating set {
-            (base + 8).assumingMemoryBound(to: Atomic<UInt64>.self).pointee
-                .store(UInt64(UInt(bitPattern: newValue.base)), ordering: .releasing)  // This also publishes the table's contents.
+            let address = UInt64(UInt(bitPattern: newValue.base))
+            tableAddress.pointee.store(address, ordering: .releasing)  // This also publishes the table's contents.
         }
     }
 
-    var lock: NearLock { NearLock(at: base + 128) }
+    var lock: NearLock { NearLock(at: base + Self.lockOffset) }
     private var state: UnsafeMutablePointer<State> { (base + Self.stateOffset).assumingMemoryBound(to: State.self) }
 
     // MARK: Reading
@@ -79,7 +92,7 @@ struct NearShard {
     @inline(__always)
     func lookUp(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> NearTable.LookupResult {
         let before = sequence.pointee.load(ordering: .acquiring)
-        guard before & 1 == 0 else { return .interrupted }
+        guard before.isMultiple(of: 2) else { return .interrupted }
         return table.find(hash: hash, cache: cache, key: key) {
             atomicMemoryFence(ordering: .acquiring)
             return sequence.pointee.load(ordering: .relaxed) == before
@@ -92,10 +105,9 @@ struct NearShard {
 
     /// Returns the position of a key's record, even if the record has expired or is stale.
     func position(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Int? {
-        if case .found(let position, _, _, _, _) = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true }) {
-            return position
-        }
-        return nil
+        let result = table.find(hash: hash, cache: cache, key: key, isUnchanged: { true })
+        guard case .found(let match) = result else { return nil }
+        return match.position
     }
 
     func record(_ position: Int) -> NearRecord {
@@ -129,32 +141,33 @@ struct NearShard {
         state.pointee.sketch.estimate(hash)
     }
 
-    /// Adds a record for a key that has none. Displaced records and replaced tables are appended to `out`.
-    func insert(_ record: NearRecord, out: inout NearRetired) {
+    /// Adds a record for a key that has none. Displaced records and replaced tables are appended to `unlinked`.
+    func insert(_ record: NearRecord, unlinked: inout NearRetired) {
         if count >= table.recordsMax {
-            grow(out: &out)
+            grow(unlinked: &unlinked)
         }
         withWriteSection {
-            if table.place(record.tag, position: count) {
+            let isPlaced = table.place(record.tag, position: count)
+            if isPlaced {
                 table.put(record, at: count)
                 state.pointee.count += 1
             } else {
                 // All slots in the probe sequence are occupied, so replace the record in the last one.
                 let position = table.displace(record.tag)
-                out.records.append(self.record(position))
+                unlinked.records.append(self.record(position))
                 table.put(record, at: position)
             }
         }
     }
 
     /// Removes a record. This invalidates all positions in the shard.
-    func remove(_ position: Int, out: inout NearRetired) {
+    func remove(_ position: Int, unlinked: inout NearRetired) {
         let removed = record(position)
         withWriteSection {
             table.redirect(removed.tag, from: position, to: nil)
             fillGap(position)
         }
-        out.records.append(removed)
+        unlinked.records.append(removed)
     }
 
     enum Eviction {
@@ -165,7 +178,7 @@ struct NearShard {
 
     /// Evicts one record with the CLOCK algorithm. A record is skipped if it has been read since the clock hand last passed it. It is also
     /// skipped if it is used more often than the new entry (TinyLFU admission: Einziger, Friedman and Manes, 2017).
-    func evict(forFrequency frequency: UInt8, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Eviction {
+    func evict(forFrequency frequency: UInt8, isCurrent: (NearRecord) -> Bool, unlinked: inout NearRetired) -> Eviction {
         guard count > 0 else { return .empty }
         var chances = 0
         var skippedVictims = 0
@@ -177,7 +190,8 @@ struct NearShard {
             let record = record(position)
             state.pointee.hand += 1
             if isCurrent(record) {
-                if table.referenceBits[position].load(ordering: .relaxed) != 0, chances < Self.secondChancesMax {
+                let wasRead = table.referenceBits[position].load(ordering: .relaxed) != 0
+                if wasRead, chances < Self.secondChancesMax {
                     table.referenceBits[position].store(0, ordering: .relaxed)
                     state.pointee.sketch.add(record.hash)
                     chances += 1
@@ -191,19 +205,19 @@ struct NearShard {
                     continue
                 }
             }
-            remove(position, out: &out)
+            remove(position, unlinked: &unlinked)
             return .evicted
         }
     }
 
     /// Examines the next `budget` records and removes the invalid ones. Returns whether the sweep has reached the end of the shard.
-    func sweep(_ budget: inout Int, isCurrent: (NearRecord) -> Bool, out: inout NearRetired) -> Bool {
+    func sweep(_ budget: inout Int, isCurrent: (NearRecord) -> Bool, unlinked: inout NearRetired) -> Bool {
         while budget > 0, state.pointee.sweepPosition < count {
             budget -= 1
             if isCurrent(record(state.pointee.sweepPosition)) {
                 state.pointee.sweepPosition += 1
             } else {
-                remove(state.pointee.sweepPosition, out: &out)  // Another record moves into this position.
+                remove(state.pointee.sweepPosition, unlinked: &unlinked)  // Another record moves into this position.
             }
         }
         guard state.pointee.sweepPosition >= count else { return false }
@@ -212,12 +226,12 @@ struct NearShard {
     }
 
     /// Removes all records, but keeps the watermarks.
-    func removeAll(out: inout NearRetired) {
-        out.records.reserveCapacity(out.records.count + count)
+    func removeAll(unlinked: inout NearRetired) {
+        unlinked.records.reserveCapacity(unlinked.records.count + count)
         for position in 0..<count {
-            out.records.append(record(position))
+            unlinked.records.append(record(position))
         }
-        out.tables.append(table)
+        unlinked.tables.append(table)
         withWriteSection { table = NearTable(slotCount: NearTable.slotsMin) }
         state.pointee.count = 0
         state.pointee.hand = 0
@@ -238,22 +252,26 @@ struct NearShard {
         guard position != count else { return }
         let last = record(count)
         table.redirect(last.tag, from: count, to: position)
-        table.put(last, at: position, referenceBit: table.referenceBits[count].load(ordering: .relaxed))
+        let referenceBit = table.referenceBits[count].load(ordering: .relaxed)
+        table.put(last, at: position, referenceBit: referenceBit)
     }
 
-    private func grow(out: inout NearRetired) {
+    private func grow(unlinked: inout NearRetired) {
         let old = table
         let larger = NearTable(slotCount: old.slotCount * 2)
         for position in 0..<count {
             larger.put(record(position), at: position, referenceBit: old.referenceBits[position].load(ordering: .relaxed))
         }
-        out.tables.append(old)
+        unlinked.tables.append(old)
         withWriteSection {
             table = larger
             // Iterate backwards, because `fillGap` moves the last record and needs that record to be in the index already.
-            for position in (0..<count).reversed() where !table.place(record(position).tag, position: position) {
-                out.records.append(record(position))
-                fillGap(position)
+            for position in (0..<count).reversed() {
+                let isPlaced = table.place(record(position).tag, position: position)
+                if !isPlaced {
+                    unlinked.records.append(record(position))
+                    fillGap(position)
+                }
             }
         }
         state.pointee.sketch.grow(toRecords: larger.recordsMax)

@@ -2,7 +2,22 @@
 ///
 /// This count-min sketch has sixteen 4-bit counters per record of table capacity. Each use of a key increments four counters, up to 15.
 /// When the uses reach ten times the capacity, all counters are halved, so that old popularity fades. The shard deallocates the sketch.
+///
+/// The byte store's `FrequencySketch` places and halves its counters differently, so that it can grow within a memory budget.
 struct NearSketch {
+    /// The position of one 4-bit counter.
+    private struct Counter {
+        var word: Int
+        var shift: UInt64
+    }
+
+    private static let countersPerKey = 4
+    private static let counterBits: UInt64 = 4
+    private static let counterMax: UInt64 = 15
+    /// After a word has been shifted right, this clears the bit that each counter received from its neighbour.
+    private static let halvingMask: UInt64 = 0x7777_7777_7777_7777
+    private static let additionsPerWord = 10
+
     private var words = Self.allocate(NearTable.slotsMin / 2)
     private var additions = 0
 
@@ -30,38 +45,50 @@ struct NearSketch {
 
     mutating func add(_ hash: UInt64) {
         var mixed = Self.mixed(hash)
-        for _ in 0..<4 {
-            let (index, shift) = counter(&mixed)
-            if words[index] >> shift & 15 < 15 {
-                words[index] += 1 << shift
+        for _ in 0..<Self.countersPerKey {
+            let counter = nextCounter(&mixed)
+            if value(of: counter) < Self.counterMax {
+                words[counter.word] += 1 << counter.shift
             }
         }
         additions += 1
-        guard additions >= words.count * 10 else { return }
+        if additions >= words.count * Self.additionsPerWord {
+            halve()
+        }
+    }
+
+    private mutating func halve() {
         additions /= 2
         for index in words.indices {
-            words[index] = words[index] >> 1 & 0x7777_7777_7777_7777
+            words[index] = (words[index] >> 1) & Self.halvingMask
         }
     }
 
     /// Estimates a key's recent uses, up to 15. The estimate may be too high. It includes every use since the counters were last halved.
     func estimate(_ hash: UInt64) -> UInt8 {
         var mixed = Self.mixed(hash)
-        var lowest: UInt64 = 15
-        for _ in 0..<4 {
-            let (index, shift) = counter(&mixed)
-            lowest = min(lowest, words[index] >> shift & 15)
+        var lowest = Self.counterMax
+        for _ in 0..<Self.countersPerKey {
+            let counter = nextCounter(&mixed)
+            lowest = min(lowest, value(of: counter))
         }
         return UInt8(lowest)
     }
 
+    private func value(of counter: Counter) -> UInt64 {
+        (words[counter.word] >> counter.shift) & Self.counterMax
+    }
+
+    /// Spreads a hash's bits by multiplying it by 2^64 divided by the golden ratio.
     private static func mixed(_ hash: UInt64) -> UInt64 {
         hash &* 0x9E37_79B9_7F4A_7C15
     }
 
-    private func counter(_ mixed: inout UInt64) -> (index: Int, shift: UInt64) {
-        // Each row applies one step of the SplitMix64 finalizer.
-        mixed = (mixed ^ mixed >> 31) &* 0xBF58_476D_1CE4_E5B9
-        return (Int(truncatingIfNeeded: mixed >> 24) & (words.count - 1), (mixed >> 60) &* 4)
+    /// Applies one step of the SplitMix64 finalizer. The middle bits of the result select a word, and the top four select its counter.
+    private func nextCounter(_ mixed: inout UInt64) -> Counter {
+        mixed = (mixed ^ (mixed >> 31)) &* 0xBF58_476D_1CE4_E5B9
+        let word = Int(truncatingIfNeeded: mixed >> 24) & (words.count - 1)
+        let counterInWord = mixed >> 60
+        return Counter(word: word, shift: counterInWord &* Self.counterBits)
     }
 }

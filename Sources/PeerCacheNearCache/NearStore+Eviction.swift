@@ -1,13 +1,13 @@
 internal import Synchronization
 
-// MARK: Capacity and eviction
-
+/// Keeps the near cache within its limits. An insertion reserves capacity before it adds a record, and evicts if there is none.
 extension NearStore {
-    static let evictionsPerLock = 64
+    /// One entry may take at most `costMax / entryCostDivisor`. This cap keeps one insertion from emptying the store.
+    private static let entryCostDivisor = 8
 
-    /// Returns whether an entry costs at most `costMax / 8`. This cap keeps one insertion from emptying the store.
     func isWithinEntryLimit(_ charge: Int) -> Bool {
-        charge <= UInt32.max && charge <= limits.costMax / 8 && limits.entriesMax > 0
+        guard limits.entriesMax > 0 else { return false }
+        return charge <= UInt32.max && charge <= limits.costMax / Self.entryCostDivisor
     }
 
     /// Reserves capacity for one entry under both limits, or reserves nothing. The limits are never exceeded, even briefly.
@@ -35,13 +35,13 @@ extension NearStore {
     /// Returns whether a shard has at least the average number of entries. If it has fewer, an insertion evicts from another shard. That
     /// keeps the shards balanced, and lets the store work even if it has fewer entries than shards.
     func hasAtLeastAverageCount(_ shard: NearShard) -> Bool {
-        shard.count > 0 && shard.count << shardBits >= entries.load(ordering: .relaxed)
+        shard.count > 0 && (shard.count << shardBits) >= entries.load(ordering: .relaxed)
     }
 
     /// Removes a record and releases its capacity. The caller must hold the shard's lock.
-    func remove(_ position: Int, from shard: NearShard, out: inout NearRetired) {
-        shard.remove(position, out: &out)
-        if let removed = out.records.last {
+    func remove(_ position: Int, from shard: NearShard, unlinked: inout NearRetired) {
+        shard.remove(position, unlinked: &unlinked)
+        if let removed = unlinked.records.last {
             releaseCapacity(removed)
         }
     }
@@ -51,10 +51,14 @@ extension NearStore {
         from shard: NearShard,
         forFrequency frequency: UInt8,
         nowMilliseconds: UInt64,
-        out: inout NearRetired
+        unlinked: inout NearRetired
     ) -> NearShard.Eviction {
-        let eviction = shard.evict(forFrequency: frequency, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-        if eviction == .evicted, let evicted = out.records.last {
+        let eviction = shard.evict(
+            forFrequency: frequency,
+            isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) },
+            unlinked: &unlinked
+        )
+        if eviction == .evicted, let evicted = unlinked.records.last {
             releaseCapacity(evicted)
         }
         return eviction
@@ -62,11 +66,12 @@ extension NearStore {
 
     /// Evicts one entry from the next non-empty shard, round-robin. Returns `false` if all shards are empty, or if the candidates for
     /// eviction are used more often than the new entry. The caller must not hold any shard's lock.
-    func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, out: inout NearRetired) -> Bool {
+    func evictFromAnyShard(forFrequency frequency: UInt8, nowMilliseconds: UInt64, unlinked: inout NearRetired) -> Bool {
         for _ in 0..<shardCount {
-            let shard = shard(at: nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue & (shardCount - 1))
+            let cursor = nextVictimShard.wrappingAdd(1, ordering: .relaxed).oldValue
+            let shard = shard(at: cursor & (shardCount - 1))
             shard.lock.lock()
-            let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out)
+            let eviction = evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, unlinked: &unlinked)
             shard.lock.unlock()
             if eviction != .empty {
                 return eviction == .evicted

@@ -1,8 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-// MARK: Reclamation
-
+/// Destroys removed entries once no lock-free reader can see them (see ``NearReaders``).
 extension NearStore {
     /// Removed entries cannot be freed while a reader may still see them. If their total cost exceeds `costMax / retiredCostDivisor`, a
     /// writer yields the CPU so that the readers can finish. The writer yields at most this many times.
@@ -22,8 +21,11 @@ extension NearStore {
             return
         }
         reclaim()
+        guard mayWait else { return }
+
+        let retiredCostMax = limits.costMax / Self.retiredCostDivisor
         var waits = 0
-        while mayWait, waits < Self.waitsMax, retiredCost.load(ordering: .relaxed) > limits.costMax / Self.retiredCostDivisor {
+        while waits < Self.waitsMax, retiredCost.load(ordering: .relaxed) > retiredCostMax {
             waits += 1
             NearLock.yield()
             reclaim()

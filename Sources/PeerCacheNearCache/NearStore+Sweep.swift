@@ -17,18 +17,20 @@ extension NearStore {
         while budget > 0, shardsLeft > 0 {
             let index = sweepShard.load(ordering: .relaxed)
             let shard = shard(at: index & (shardCount - 1))
-            var out = NearRetired()
-            var slice = min(budget, Self.sweepPerLock)
-            let sliceBudget = slice
+            var unlinked = NearRetired()
+            let sliceBudget = min(budget, Self.sweepPerLock)
+            var sliceLeft = sliceBudget
+
             shard.lock.lock()
-            let isAtEnd = shard.sweep(&slice, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, out: &out)
-            for record in out.records {
+            let isAtEnd = shard.sweep(&sliceLeft, isCurrent: { isCurrent($0, nowMilliseconds: nowMilliseconds) }, unlinked: &unlinked)
+            for record in unlinked.records {
                 releaseCapacity(record)
             }
             shard.lock.unlock()
-            dropped += out.records.count
-            retire(out)
-            budget -= sliceBudget - slice
+
+            dropped += unlinked.records.count
+            retire(unlinked)
+            budget -= sliceBudget - sliceLeft
             if isAtEnd {
                 shardsLeft -= 1
                 // A concurrent sweep may already have advanced the cursor.
@@ -46,14 +48,14 @@ extension NearStore {
         }
         for index in 0..<shardCount {
             let shard = shard(at: index)
-            var out = NearRetired()
+            var unlinked = NearRetired()
             shard.lock.lock()
-            shard.removeAll(out: &out)
-            for record in out.records {
+            shard.removeAll(unlinked: &unlinked)
+            for record in unlinked.records {
                 releaseCapacity(record)
             }
             shard.lock.unlock()
-            retire(out)
+            retire(unlinked)
         }
     }
 

@@ -13,11 +13,23 @@ extension NearStore {
         case notStored
     }
 
-    private struct Key {
+    /// The parameters of one insertion, which stay the same for all its attempts.
+    private struct Request {
         var hash: UInt64
         var cache: UInt16
-        var bytes: UnsafeRawBufferPointer
+        var key: UnsafeRawBufferPointer
+        var charge: Int
+        var stamp: Stamp
+        var expires: UInt64
+        var deadline: UInt64
+        var nowMilliseconds: UInt64
+        var token: Token?
+        var isWrite: Bool
     }
+
+    /// Other threads may take the room that an eviction frees, so an insertion makes up to this many attempts.
+    private static let attemptsMax = 4096
+    private static let evictionsPerLock = 64
 
     private enum Attempt {
         case done(Insertion)
@@ -54,89 +66,61 @@ extension NearStore {
     ) -> Insertion {
         let (sum, overflow) = max(0, encodedBytes).addingReportingOverflow(key.count + Self.overheadBytes)
         let charge = overflow ? Int.max : sum
-        let key = Key(hash: hash, cache: cache, bytes: key)
-        var out = NearRetired()
-        defer { retire(out) }
-        // Other threads may take the room that an eviction frees, so retry a bounded number of times.
-        for round in 0..<4096 {
-            let attempt = attempt(
-                object,
-                key,
-                charge: charge,
-                stamp: stamp,
-                expires: expires,
-                deadline: deadline ?? expires,
-                nowMilliseconds: nowMilliseconds,
-                token: token,
-                isWrite: isWrite,
-                isFirst: round == 0,
-                out: &out
-            )
-            switch attempt {
+        let request = Request(
+            hash: hash,
+            cache: cache,
+            key: key,
+            charge: charge,
+            stamp: stamp,
+            expires: expires,
+            deadline: deadline ?? expires,
+            nowMilliseconds: nowMilliseconds,
+            token: token,
+            isWrite: isWrite
+        )
+        var unlinked = NearRetired()
+        defer { retire(unlinked) }
+
+        for number in 0..<Self.attemptsMax {
+            switch attempt(object, request, isFirst: number == 0, unlinked: &unlinked) {
             case .done(let insertion):
                 return insertion
             case .needsRoom(let frequency):
-                guard evictFromAnyShard(forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) else { return .notStored }
+                let didEvict = evictFromAnyShard(forFrequency: frequency, nowMilliseconds: nowMilliseconds, unlinked: &unlinked)
+                guard didEvict else { return .notStored }
             }
         }
         return .notStored
     }
 
-    private func attempt(
-        _ object: AnyObject,
-        _ key: Key,
-        charge: Int,
-        stamp: Stamp,
-        expires: UInt64,
-        deadline: UInt64,
-        nowMilliseconds: UInt64,
-        token: Token?,
-        isWrite: Bool,
-        isFirst: Bool,
-        out: inout NearRetired
-    ) -> Attempt {
-        let shard = shard(of: key.hash)
+    /// Tries to insert an entry, evicting only from the key's own shard.
+    private func attempt(_ object: AnyObject, _ request: Request, isFirst: Bool, unlinked: inout NearRetired) -> Attempt {
+        let shard = shard(of: request.hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
-        let watermark = shard.watermark(range: watermarkIndex(of: key.hash))
-        guard token?.invalidationCount == watermark.invalidationCount || stamp >= watermark.stamp, stamp.clock > clearWatermark(key.cache),
-            token.map({ UInt64($0.epoch) == epoch(of: key.hash, in: key.cache) }) ?? true
-        else {
+
+        if mayBeStale(request, in: shard) {
             return .done(.superseded)
         }
-        if let position = shard.position(hash: key.hash, cache: key.cache, key: key.bytes) {
-            guard stamp >= shard.record(position).stamp else {
+        if let position = shard.position(hash: request.hash, cache: request.cache, key: request.key) {
+            guard request.stamp >= shard.record(position).stamp else {
                 return .done(.superseded)
             }
-            remove(position, from: shard, out: &out)
+            remove(position, from: shard, unlinked: &unlinked)
         }
-        guard deadline > nowMilliseconds, key.bytes.count <= NearRecord.keyBytesMax, isWithinEntryLimit(charge) else {
+        guard isStorable(request) else {
             return .done(.notStored)
         }
-        let recentUses = isFirst ? shard.recordUse(hash: key.hash) : shard.estimate(hash: key.hash)
-        let frequency = isWrite ? .max : recentUses
+
+        let recentUses = isFirst ? shard.recordUse(hash: request.hash) : shard.estimate(hash: request.hash)
+        let frequency = request.isWrite ? .max : recentUses
         for _ in 0..<Self.evictionsPerLock {
-            if reserve(charge) {
-                let record = NearRecord(
-                    object,
-                    hash: key.hash,
-                    cache: key.cache,
-                    key: key.bytes,
-                    cost: charge,
-                    stamp: stamp,
-                    epoch: token?.epoch ?? UInt16(epoch(of: key.hash, in: key.cache)),
-                    expires: expires,
-                    deadline: deadline
-                )
-                let before = out.records.count
-                shard.insert(record, out: &out)
-                for displaced in out.records[before...] {
-                    releaseCapacity(displaced)
-                }
+            if reserve(request.charge) {
+                store(object, request, in: shard, unlinked: &unlinked)
                 return .done(.stored)
             }
             guard hasAtLeastAverageCount(shard) else { break }
-            switch evict(from: shard, forFrequency: frequency, nowMilliseconds: nowMilliseconds, out: &out) {
+            switch evict(from: shard, forFrequency: frequency, nowMilliseconds: request.nowMilliseconds, unlinked: &unlinked) {
             case .evicted:
                 continue
             case .notAdmitted:
@@ -146,6 +130,45 @@ extension NearStore {
             }
         }
         return .needsRoom(frequency: frequency)
+    }
+
+    /// Returns whether an invalidation, a clear or a change of epoch may have outdated the value. The caller must hold the shard's lock.
+    private func mayBeStale(_ request: Request, in shard: NearShard) -> Bool {
+        let watermark = shard.watermark(range: watermarkIndex(of: request.hash))
+        let isRangeUnchanged = request.token?.invalidationCount == watermark.invalidationCount
+        if !isRangeUnchanged, request.stamp < watermark.stamp {
+            return true
+        }
+        if request.stamp.clock <= clearWatermark(request.cache) {
+            return true
+        }
+        guard let token = request.token else { return false }
+        return UInt64(token.epoch) != epoch(of: request.hash, in: request.cache)
+    }
+
+    private func isStorable(_ request: Request) -> Bool {
+        guard request.deadline > request.nowMilliseconds else { return false }
+        return request.key.count <= NearRecord.keyBytesMax && isWithinEntryLimit(request.charge)
+    }
+
+    /// Adds a record for which capacity has been reserved. The caller must hold the shard's lock.
+    private func store(_ object: AnyObject, _ request: Request, in shard: NearShard, unlinked: inout NearRetired) {
+        let record = NearRecord(
+            object,
+            hash: request.hash,
+            cache: request.cache,
+            key: request.key,
+            cost: request.charge,
+            stamp: request.stamp,
+            epoch: request.token?.epoch ?? UInt16(epoch(of: request.hash, in: request.cache)),
+            expires: request.expires,
+            deadline: request.deadline
+        )
+        let firstDisplaced = unlinked.records.count
+        shard.insert(record, unlinked: &unlinked)
+        for displaced in unlinked.records[firstDisplaced...] {
+            releaseCapacity(displaced)
+        }
     }
 
     /// A snapshot of a key's invalidation state. An insertion uses it to detect invalidations that happened while a request was in flight.
@@ -175,31 +198,31 @@ extension NearStore {
     /// - Returns: Whether an entry was dropped.
     @discardableResult
     package func invalidate(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, upTo stamp: Stamp) -> Bool {
-        var out = NearRetired()
+        var unlinked = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
         shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
         if let position = shard.position(hash: hash, cache: cache, key: key), shard.record(position).stamp < stamp {
-            remove(position, from: shard, out: &out)
+            remove(position, from: shard, unlinked: &unlinked)
         }
         shard.lock.unlock()
-        retire(out, mayWait: false)
-        return !out.isEmpty
+        retire(unlinked, mayWait: false)
+        return !unlinked.isEmpty
     }
 
     /// Like ``invalidate(hash:cache:key:upTo:)``, but for all keys with this hash. Invalidations from other peers carry only the hash.
     /// - Returns: The number of dropped entries, which is rarely more than one.
     @discardableResult
     package func invalidate(hash: UInt64, upTo stamp: Stamp) -> Int {
-        var out = NearRetired()
+        var unlinked = NearRetired()
         let shard = shard(of: hash)
         shard.lock.lock()
         shard.raiseWatermark(range: watermarkIndex(of: hash), to: stamp)
         while let position = shard.table.find(hash: hash, below: stamp) {
-            remove(position, from: shard, out: &out)
+            remove(position, from: shard, unlinked: &unlinked)
         }
         shard.lock.unlock()
-        retire(out, mayWait: false)
-        return out.records.count
+        retire(unlinked, mayWait: false)
+        return unlinked.records.count
     }
 }

@@ -22,6 +22,11 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// The number of hash ranges, each of which has one invalidation watermark.
     static let watermarkCount = 4096
     static let cachesMax = 4096
+    private static let shardsMax = 256
+    /// A lookup that writers interrupt this many times takes the shard's lock.
+    private static let lockFreeAttempts = 3
+    /// Shifting a hash by this much leaves the top 12 bits, which select one of the ``watermarkCount`` ranges.
+    private static let watermarkShift: UInt64 = 52
 
     /// The capacity of a near cache.
     package struct Limits: Sendable, Hashable {
@@ -68,12 +73,13 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     ///   CLOCK needs about 16 entries per shard to choose good victims.
     package init(limits: Limits, shards: Int = 16) {
         var bits = 0
-        while 1 << bits < min(max(1, shards), 256) {
+        let wantedShards = min(max(1, shards), Self.shardsMax)
+        while (1 << bits) < wantedShards {
             bits += 1
         }
         shardBits = bits
         self.limits = limits
-        base = .allocate(byteCount: NearShard.stride << bits, alignment: 128)
+        base = .allocate(byteCount: NearShard.stride << bits, alignment: NearShard.alignment)
         clearWatermarks = .allocate(capacity: Self.cachesMax)
         for index in 0..<Self.cachesMax {
             (clearWatermarks + index).initialize(to: Atomic(0))
@@ -86,7 +92,7 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
         for index in 0..<Self.cachesMax {
             (cacheEpochs + index).initialize(to: Atomic(0))
         }
-        for index in 0..<1 << bits {
+        for index in 0..<shardCount {
             shard(at: index).initialize(watermarkCount: Self.watermarkCount >> bits)
         }
     }
@@ -127,44 +133,43 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// - Complexity: O(1), with at most 64 probes and no allocation. If writers interrupt the lookup three times, it takes the lock.
     @inline(__always)
     package func enter(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Hit? {
-        guard let line = readers.enter() else {
-            return enterWithLock(hash, cache, key)
+        guard let readerSlot = readers.enter() else {
+            return enterWithLock(hash: hash, cache: cache, key: key)
         }
         let shard = shard(of: hash)
-        for _ in 0..<3 {
+        for _ in 0..<Self.lockFreeAttempts {
             switch shard.lookUp(hash: hash, cache: cache, key: key) {
-            case .found(_, let object, let lifetime, let clock, let referenceBit):
-                let expires = lifetime & NearRecord.expiresMax
-                guard clock > clearWatermark(cache), lifetime &>> 48 == epoch(of: hash, in: cache),
-                    let object = UnsafeRawPointer(bitPattern: UInt(object))
-                else {
-                    readers.leave(line)
+            case .found(let match):
+                let isValid = match.clock > clearWatermark(cache) && UInt64(match.lifetime.epoch) == epoch(of: hash, in: cache)
+                guard isValid, let object = UnsafeRawPointer(bitPattern: UInt(match.object)) else {
+                    readers.leave(readerSlot)
                     return nil
                 }
                 // Write the bit only if it is clear. A write on every hit would invalidate the CPU cache line for all other readers.
-                if referenceBit.pointee.load(ordering: .relaxed) == 0 {
-                    referenceBit.pointee.store(1, ordering: .relaxed)
+                if match.referenceBit.pointee.load(ordering: .relaxed) == 0 {
+                    match.referenceBit.pointee.store(1, ordering: .relaxed)
                 }
-                return Hit(object: object, expires: expires, clock: clock, readerSlot: line)
+                return Hit(object: object, expires: match.lifetime.expires, clock: match.clock, readerSlot: readerSlot)
             case .missing:
-                readers.leave(line)
+                readers.leave(readerSlot)
                 return nil
             case .interrupted:
                 continue
             }
         }
-        readers.leave(line)
-        return enterWithLock(hash, cache, key)
+        readers.leave(readerSlot)
+        return enterWithLock(hash: hash, cache: cache, key: key)
     }
 
     @inline(never)
-    private func enterWithLock(_ hash: UInt64, _ cache: UInt16, _ key: UnsafeRawBufferPointer) -> Hit? {
+    private func enterWithLock(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer) -> Hit? {
         let shard = shard(of: hash)
         shard.lock.lock()
         defer { shard.lock.unlock() }
         guard let position = shard.position(hash: hash, cache: cache, key: key) else { return nil }
         let record = shard.record(position)
-        guard !isInvalidated(record), let object = record.object?.retain() else { return nil }
+        guard !isInvalidated(record) else { return nil }
+        guard let object = record.object?.retain() else { return nil }
         return Hit(object: UnsafeRawPointer(object.toOpaque()), expires: record.expires, clock: record.clock, readerSlot: nil)
     }
 
@@ -220,10 +225,9 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
             return true
         }
         let expires = min(newExpiry(record.clock), record.deadline)
-        if expires > nowMilliseconds {
-            shard.table.setExpiry(expires, at: position)
-        }
-        return expires > nowMilliseconds
+        guard expires > nowMilliseconds else { return false }
+        shard.table.setExpiry(expires, at: position)
+        return true
     }
 
     /// Returns whether a record is worth keeping, which means that it has neither reached its deadline nor been invalidated.
@@ -244,7 +248,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     @inline(__always)
     func epoch(of hash: UInt64, in cache: UInt16) -> UInt64 {
         let cacheEpoch = Int(cache) < Self.cachesMax ? cacheEpochs[Int(cache)].load(ordering: .relaxed) : 0
-        return UInt64(epochs[Slot(hash: hash).index].load(ordering: .relaxed) &+ cacheEpoch)
+        let slotEpoch = epochs[Slot(hash: hash).index].load(ordering: .relaxed)
+        return UInt64(slotEpoch &+ cacheEpoch)
     }
 
     /// Turns all entries of these slots into misses, in O(slots). Responses that are still in flight for these slots will not be stored.
@@ -267,7 +272,8 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Returns the clock reading of a cache's latest clear. A stamp with the same reading counts as cleared, which at worst causes a miss.
     @inline(__always)
     func clearWatermark(_ cache: UInt16) -> UInt64 {
-        Int(cache) < Self.cachesMax ? clearWatermarks[Int(cache)].load(ordering: .relaxed) : .max
+        guard Int(cache) < Self.cachesMax else { return .max }
+        return clearWatermarks[Int(cache)].load(ordering: .relaxed)
     }
 
     /// Clears a cache in O(1). Values whose stamps are at or below `stamp` become misses and can no longer be inserted. The entries keep
@@ -294,11 +300,16 @@ package final class NearStore: @unchecked Sendable {  // All state is atomic or 
     /// Returns a key's shard, which is selected by the top bits of the hash. The shard's table uses the lower half of the hash.
     @inline(__always)
     func shard(of hash: UInt64) -> NearShard {
-        shard(at: Int(truncatingIfNeeded: (hash &>> 32) &>> (32 &- UInt64(shardBits))))
+        // Shift in two steps, because a single shard would need a shift by 64 bits, which `&>>` treats as no shift.
+        let upperHalf = hash &>> 32
+        let index = upperHalf &>> (32 &- UInt64(shardBits))
+        return shard(at: Int(truncatingIfNeeded: index))
     }
 
     /// Returns the index of a key's watermark within its shard. The index is the hash's top 12 bits without the bits that select the shard.
     func watermarkIndex(of hash: UInt64) -> Int {
-        Int(truncatingIfNeeded: hash >> 52) & (Self.watermarkCount >> shardBits - 1)
+        let range = Int(truncatingIfNeeded: hash >> Self.watermarkShift)
+        let watermarksPerShard = Self.watermarkCount >> shardBits
+        return range & (watermarksPerShard - 1)
     }
 }

@@ -4,8 +4,8 @@ internal import Synchronization
 /// The hash index and the records of one shard, in a single allocation. All words are atomic, because readers race with the writer. To
 /// grow, a shard builds a new table and frees the old table once no reader can see it.
 ///
-/// The index uses linear probing and is at most half full. Each 8-byte slot holds a *tag*, which is the lower half of the key's hash, and
-/// the record's `position + 1`. An empty slot is zero.
+/// The allocation has five parts: a header with the slot count, the records, the index, the deadlines and the reference bits. The index
+/// uses linear probing and is at most half full, so there are two slots for each record.
 struct NearTable {
     typealias Words = UnsafeMutablePointer<Atomic<UInt64>>
 
@@ -14,6 +14,31 @@ struct NearTable {
     static let probesMax = 64
     static let slotsMin = 32
     private static let headerBytes = 64
+    private static let recordBytes = 64
+    private static let slotBytes = 8
+    private static let deadlineBytes = 8
+
+    /// One word of the index. The upper half is a *tag*, which is the lower half of the key's hash. The lower half is the record's
+    /// `position + 1`, so that an empty slot is zero.
+    private struct IndexSlot: Equatable {
+        private static let tagShift: UInt64 = 32
+
+        let bits: UInt64
+
+        init(bits: UInt64) {
+            self.bits = bits
+        }
+
+        init(tag: UInt32, position: Int) {
+            bits = (UInt64(tag) &<< Self.tagShift) | UInt64(truncatingIfNeeded: position + 1)
+        }
+
+        static var empty: IndexSlot { IndexSlot(bits: 0) }
+
+        var isEmpty: Bool { bits == 0 }
+        var tag: UInt32 { UInt32(truncatingIfNeeded: bits &>> Self.tagShift) }
+        var position: Int { Int(UInt32(truncatingIfNeeded: bits)) &- 1 }
+    }
 
     let base: UnsafeMutableRawPointer
 
@@ -25,7 +50,8 @@ struct NearTable {
     /// - Parameter slotCount: A power of two that is at least ``slotsMin``.
     init(slotCount: Int) {
         let records = slotCount / 2
-        let bytes = Self.headerBytes + records * NearRecord.wordCount * 8 + slotCount * 8 + records * 8 + records
+        let bytesPerRecord = Self.recordBytes + Self.deadlineBytes + MemoryLayout<UInt8>.size
+        let bytes = Self.headerBytes + records * bytesPerRecord + slotCount * Self.slotBytes
         base = .allocate(byteCount: bytes, alignment: 64)
         // Zeroed memory is a valid representation of atomics with the value zero.
         base.initializeMemory(as: UInt8.self, repeating: 0, count: bytes)
@@ -48,24 +74,26 @@ struct NearTable {
     /// Returns the words of a record. Records come first in the table, so that each is aligned to a cache line.
     @inline(__always)
     func record(_ position: Int) -> Words {
-        (base + (Self.headerBytes &+ position &* (NearRecord.wordCount &* 8))).assumingMemoryBound(to: Atomic<UInt64>.self)
+        let offset = Self.headerBytes &+ position &* Self.recordBytes
+        return (base + offset).assumingMemoryBound(to: Atomic<UInt64>.self)
     }
+
+    // The offsets count each record's bytes as half a record per slot, which saves a division on every lookup.
+    private var slotsOffset: Int { Self.headerBytes &+ slotCount &* (Self.recordBytes / 2) }
+    private var deadlinesOffset: Int { slotsOffset &+ slotCount &* Self.slotBytes }
+    private var referenceBitsOffset: Int { deadlinesOffset &+ slotCount &* (Self.deadlineBytes / 2) }
 
     @inline(__always)
-    var slots: Words {
-        (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4))).assumingMemoryBound(to: Atomic<UInt64>.self)
-    }
+    var slots: Words { (base + slotsOffset).assumingMemoryBound(to: Atomic<UInt64>.self) }
 
     /// The ``NearRecord/deadline`` of each record. Only the holder of the shard's lock accesses these.
-    private var deadlines: UnsafeMutablePointer<UInt64> {
-        (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 8))).assumingMemoryBound(to: UInt64.self)
-    }
+    private var deadlines: UnsafeMutablePointer<UInt64> { (base + deadlinesOffset).assumingMemoryBound(to: UInt64.self) }
 
     /// The reference bits for CLOCK eviction. A hit sets a bit, and the eviction scan clears it. Readers write these bits, so they are kept
     /// outside the records. If a reader sets a bit while a writer moves the record, the hit may be lost or credited to another record.
     @inline(__always)
     var referenceBits: UnsafeMutablePointer<Atomic<UInt8>> {
-        (base + (Self.headerBytes &+ slotCount &* (NearRecord.wordCount &* 4 &+ 12))).assumingMemoryBound(to: Atomic<UInt8>.self)
+        (base + referenceBitsOffset).assumingMemoryBound(to: Atomic<UInt8>.self)
     }
 
     /// Returns a copy of a record. The caller must hold the shard's lock.
@@ -75,8 +103,9 @@ struct NearTable {
 
     /// Changes a record's expiry. The caller must hold the shard's lock. Readers need not retry, because only one word changes.
     func setExpiry(_ expires: UInt64, at position: Int) {
-        let lifetime = record(position)[2].load(ordering: .relaxed)
-        record(position)[2].store(lifetime & ~NearRecord.expiresMax | expires, ordering: .relaxed)
+        let word = record(position) + NearRecord.Word.lifetime
+        let epochBits = word.pointee.load(ordering: .relaxed) & ~NearRecord.expiresMax
+        word.pointee.store(epochBits | expires, ordering: .relaxed)
     }
 
     func put(_ record: NearRecord, at position: Int, referenceBit: UInt8 = 0) {
@@ -90,9 +119,17 @@ struct NearTable {
 
     // MARK: Looking up
 
+    /// The words of a record that a hit needs.
+    struct Match {
+        var position: Int
+        var object: UInt64
+        var lifetime: NearRecord.Lifetime
+        var clock: UInt64
+        var referenceBit: UnsafeMutablePointer<Atomic<UInt8>>
+    }
+
     enum LookupResult {
-        /// The key was found. `lifetime` is the record's word 2, which has its epoch and expiry.
-        case found(position: Int, object: UInt64, lifetime: UInt64, clock: UInt64, referenceBit: UnsafeMutablePointer<Atomic<UInt8>>)
+        case found(Match)
         case missing
         /// A writer changed the table during the lookup.
         case interrupted
@@ -101,121 +138,138 @@ struct NearTable {
     /// - Parameter isUnchanged: Returns whether the table is unchanged since the lookup began. Always `true` if the caller holds the lock.
     @inline(__always)
     func find(hash: UInt64, cache: UInt16, key: UnsafeRawBufferPointer, isUnchanged: () -> Bool) -> LookupResult {
-        let tag = hash & 0xFFFF_FFFF
+        typealias Word = NearRecord.Word
+        let tag = UInt32(truncatingIfNeeded: hash)
         let mask = mask
         let slots = slots
-        let packedKey = NearRecord.PackedKey(cache: cache, key: key)
-        var at = Int(truncatingIfNeeded: tag) & mask
+        let packedKey = PackedKey(cache: cache, key: key)
+
+        var index = Int(tag) & mask
         for _ in 0..<Self.probesMax {
-            let slot = slots[at].load(ordering: .relaxed)
-            if slot == 0 {
+            let slot = IndexSlot(bits: slots[index].load(ordering: .relaxed))
+            if slot.isEmpty {
                 break
             }
-            if slot >> 32 == tag {
-                // The position is within bounds even in a stale slot, because slots only ever refer to records of this table.
-                let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) &- 1
-                let words = record(position)
-                if words[0].load(ordering: .relaxed) == hash {
-                    let object = words[1].load(ordering: .relaxed)
-                    let lifetime = words[2].load(ordering: .relaxed)
-                    let clock = words[3].load(ordering: .relaxed)
-                    let tail = (words[5].load(ordering: .relaxed), words[6].load(ordering: .relaxed), words[7].load(ordering: .relaxed))
-                    // Check that no writer interfered before following the pointer to the key.
-                    guard isUnchanged() else { return .interrupted }
-                    if packedKey.isEqual(tail) {
-                        return .found(
-                            position: position,
-                            object: object,
-                            lifetime: lifetime,
-                            clock: clock,
-                            referenceBit: referenceBits + position
-                        )
-                    }
-                }
+            index = (index &+ 1) & mask
+            guard slot.tag == tag else { continue }
+
+            // The position is within bounds even in a stale slot, because slots only ever refer to records of this table.
+            let position = slot.position
+            let words = record(position)
+            guard words[Word.hash].load(ordering: .relaxed) == hash else { continue }
+            let object = words[Word.object].load(ordering: .relaxed)
+            let lifetime = NearRecord.Lifetime(bits: words[Word.lifetime].load(ordering: .relaxed))
+            let clock = words[Word.clock].load(ordering: .relaxed)
+            let storedKey = PackedKey.Words(
+                header: words[Word.keyHeader].load(ordering: .relaxed),
+                first: words[Word.keyFirst].load(ordering: .relaxed),
+                second: words[Word.keySecond].load(ordering: .relaxed)
+            )
+
+            // Check that no writer interfered before following the pointer to the key.
+            guard isUnchanged() else { return .interrupted }
+            if packedKey.isEqual(to: storedKey) {
+                let referenceBit = referenceBits + position
+                return .found(Match(position: position, object: object, lifetime: lifetime, clock: clock, referenceBit: referenceBit))
             }
-            at = (at &+ 1) & mask
         }
         return isUnchanged() ? .missing : .interrupted
     }
 
     /// Returns the position of any record that has this hash and is older than `stamp`. The caller must hold the shard's lock.
     func find(hash: UInt64, below stamp: Stamp) -> Int? {
-        let tag = hash & 0xFFFF_FFFF
-        var at = Int(truncatingIfNeeded: tag) & mask
+        let tag = UInt32(truncatingIfNeeded: hash)
+        var index = home(of: tag)
         for _ in 0..<Self.probesMax {
-            let slot = slots[at].load(ordering: .relaxed)
-            if slot == 0 {
+            let slot = slot(at: index)
+            if slot.isEmpty {
                 return nil
             }
-            if slot >> 32 == tag {
-                let position = Int(truncatingIfNeeded: slot & 0xFFFF_FFFF) - 1
-                let record = copy(position)
+            if slot.tag == tag {
+                let record = copy(slot.position)
                 if record.hash == hash, record.stamp < stamp {
-                    return position
+                    return slot.position
                 }
             }
-            at = (at + 1) & mask
+            index = self.index(after: index)
         }
         return nil
     }
 
+    // MARK: Changing the index
+
     /// Adds an index slot for a record. Returns `false` if the probe sequence has no free slot.
     func place(_ tag: UInt32, position: Int) -> Bool {
-        var at = Int(tag) & mask
+        var index = home(of: tag)
         for _ in 0..<Self.probesMax {
-            if slots[at].load(ordering: .relaxed) == 0 {
-                slots[at].store(Self.slot(tag, position), ordering: .relaxed)
+            if slot(at: index).isEmpty {
+                setSlot(IndexSlot(tag: tag, position: position), at: index)
                 return true
             }
-            at = (at + 1) & mask
+            index = self.index(after: index)
         }
         return false
     }
 
     /// Updates a record's index slot after the record has moved to `newPosition`. If `newPosition` is `nil`, the slot is emptied.
     func redirect(_ tag: UInt32, from position: Int, to newPosition: Int?) {
-        let wanted = Self.slot(tag, position)
-        var at = Int(tag) & mask
+        let wanted = IndexSlot(tag: tag, position: position)
+        var index = home(of: tag)
         for _ in 0..<Self.probesMax {
-            if slots[at].load(ordering: .relaxed) == wanted {
+            if slot(at: index) == wanted {
                 if let newPosition {
-                    slots[at].store(Self.slot(tag, newPosition), ordering: .relaxed)
+                    setSlot(IndexSlot(tag: tag, position: newPosition), at: index)
                 } else {
-                    vacate(at)
+                    vacate(index)
                 }
                 return
             }
-            at = (at + 1) & mask
+            index = self.index(after: index)
         }
     }
 
     /// Reassigns the last slot of a full probe sequence to `tag`. Returns the position of that slot's record, which the caller overwrites.
     func displace(_ tag: UInt32) -> Int {
-        let at = (Int(tag) + Self.probesMax - 1) & mask
-        let position = Int(slots[at].load(ordering: .relaxed) & 0xFFFF_FFFF) - 1
-        slots[at].store(Self.slot(tag, position), ordering: .relaxed)
+        let last = (Int(tag) + Self.probesMax - 1) & mask
+        let position = slot(at: last).position
+        setSlot(IndexSlot(tag: tag, position: position), at: last)
         return position
     }
 
-    private static func slot(_ tag: UInt32, _ position: Int) -> UInt64 {
-        UInt64(tag) << 32 | UInt64(truncatingIfNeeded: position + 1)
-    }
-
     /// Empties a slot by backward-shift deletion, so that the index needs no deletion markers (Knuth, TAOCP 6.4, algorithm R).
-    private func vacate(_ at: Int) {
-        var hole = at
-        var next = at
+    private func vacate(_ first: Int) {
+        var hole = first
+        var next = first
         while true {
-            next = (next + 1) & mask
-            let slot = slots[next].load(ordering: .relaxed)
-            if slot == 0 {
+            next = index(after: next)
+            let slot = slot(at: next)
+            if slot.isEmpty {
                 break
             }
-            let home = Int(slot >> 32) & mask
-            guard (next &- home) & mask >= (next &- hole) & mask else { continue }
-            slots[hole].store(slot, ordering: .relaxed)
+            // A slot may move back into the hole only if that does not put it before the start of its probe sequence.
+            let distanceFromHome = (next &- home(of: slot.tag)) & mask
+            let distanceFromHole = (next &- hole) & mask
+            guard distanceFromHome >= distanceFromHole else { continue }
+            setSlot(slot, at: hole)
             hole = next
         }
-        slots[hole].store(0, ordering: .relaxed)
+        setSlot(.empty, at: hole)
+    }
+
+    /// Returns the index at which a tag's probe sequence starts.
+    private func home(of tag: UInt32) -> Int {
+        Int(tag) & mask
+    }
+
+    private func index(after index: Int) -> Int {
+        (index + 1) & mask
+    }
+
+    private func slot(at index: Int) -> IndexSlot {
+        IndexSlot(bits: slots[index].load(ordering: .relaxed))
+    }
+
+    private func setSlot(_ slot: IndexSlot, at index: Int) {
+        slots[index].store(slot.bits, ordering: .relaxed)
     }
 }
