@@ -1,6 +1,7 @@
 package import PeerCacheCore
 internal import Synchronization
 
+/// Registers, clears and measures the caches that share a store.
 extension ByteStore {
     /// Registers a cache and returns its index. Registering the same name again returns the same index. A cache takes about 200 bytes.
     /// Every 16th cache also takes `256 + 512 * shardCount` bytes. Values are evicted to make room if needed.
@@ -31,9 +32,7 @@ extension ByteStore {
                 return
             }
             let charge = caches.isEmpty ? shardCount * EvictionOrder.setCharge : 0
-            while !shared.budget.pointee.reserve(charge) {
-                try makeRoom(forFixed: charge)
-            }
+            try reserveFixed(charge)
             caches.append(cache)
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in
@@ -63,12 +62,21 @@ extension ByteStore {
         shared.caches.pointee.watermark(cache.value)
     }
 
+    /// Reserves `bytes` for a permanent allocation, and evicts values if that is needed to make room.
+    func reserveFixed(_ bytes: Int) throws(StoreError) {
+        while !shared.budget.pointee.reserve(bytes) {
+            try makeRoom(forFixed: bytes)
+        }
+    }
+
     /// Frees some memory to make room for a permanent allocation of `bytes`. Callers repeat this call until the allocation fits.
     func makeRoom(forFixed bytes: Int) throws(StoreError) {
-        if shared.arena.pointee.trim(shared.budget.pointee, for: bytes) > 0 {
+        let trimmedPages = shared.arena.pointee.trim(shared.budget.pointee, for: bytes)
+        if trimmedPages > 0 {
             return
         }
-        guard freePages(1, from: shared.ages.pointee.next(), except: nil) > 0 else {
+        let freedPages = freePages(1, from: shared.ages.pointee.next(), except: nil)
+        guard freedPages > 0 else {
             throw .noRoom(bytes: bytes, limit: shared.budget.pointee.limit)
         }
     }

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// Lists a cache's keys by walking through the index in hash order.
 extension ByteStore {
     /// A listing stops at the next bucket boundary after it has examined `entriesMax` entries or collected `keyBytesMax` bytes of keys.
     private static let entriesMax = 16_384
@@ -21,23 +22,25 @@ extension ByteStore {
         var nextBucket = first
         var entries = 0
         var keyBytes = 0
-        var hash = UInt64(max(0, first)) << 15
-        while hash < 1 << 32 {
-            if hash & 0x7FFF == 0 {
-                nextBucket = Int(hash >> 15)
+        var cursor = StoredHash.first(inBucket: max(0, first))
+        while cursor < StoredHash.end {
+            let bucket = StoredHash.bucket(at: cursor)
+            if cursor == StoredHash.first(inBucket: bucket) {
+                nextBucket = bucket
                 guard entries < Self.entriesMax, keyBytes < Self.keyBytesMax else { break }
             }
-            guard let shard = shard(ofSlot: Int(hash >> 18)) else { break }
-            let (count, next) = shard.pointee.withLock { shard in
-                shard.keys(of: cache.value, from: UInt32(truncatingIfNeeded: hash), now: now) { hash, key in
-                    guard let slot = Slot(index: Int(hash >> 18)), isWanted(slot) else { return }
+            guard let lockedShard = shard(ofSlot: StoredHash.slot(at: cursor)) else { break }
+
+            let block = lockedShard.pointee.withLock { shard in
+                shard.keys(of: cache.value, from: UInt32(truncatingIfNeeded: cursor), now: now) { hash, key in
+                    guard isWanted(Slot(hash: StoredHash.widened(hash))) else { return }
                     keyBytes = append(key)
                 }
             }
-            entries += count
-            hash = max(hash + 1, next)
+            entries += block.count
+            cursor = max(cursor + 1, block.next)
         }
-        return hash >= 1 << 32 ? BucketIndex.count : nextBucket
+        return cursor >= StoredHash.end ? BucketIndex.count : nextBucket
     }
 
     /// Returns the keys of a cache's values and cached absences, including expired ones.
@@ -45,13 +48,14 @@ extension ByteStore {
     package func cachedKeys(of cache: CacheIndex, hashes: ClosedRange<UInt32>) -> [[UInt8]] {
         var keys: [[UInt8]] = []
         var cursor = UInt64(hashes.lowerBound)
-        while cursor <= hashes.upperBound, let shard = shard(ofSlot: Int(cursor >> 18)) {
+        while cursor <= hashes.upperBound, let lockedShard = shard(ofSlot: StoredHash.slot(at: cursor)) {
             let first = UInt32(cursor)
-            cursor = shard.pointee.withLock { shard in
+            let remainingHashes = first...hashes.upperBound
+            cursor = lockedShard.pointee.withLock { shard in
                 let location = shard.index.location(first)
                 shard.index.forEach(in: location.word) { handle in
                     let entry = shard.entries[handle]
-                    guard entry.cache == cache.value, first...hashes.upperBound ~= entry.hash else { return }
+                    guard entry.cache == cache.value, remainingHashes.contains(entry.hash) else { return }
                     if entry.isAbsence || !entry.state.isTombstone {
                         keys.append(Array(shard.key(entry)))
                     }

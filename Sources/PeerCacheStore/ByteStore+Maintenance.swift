@@ -1,6 +1,7 @@
 package import PeerCacheCore
 internal import Synchronization
 
+/// The background work of a store: expiry, enforcing a lowered limit, and dropping tombstones and cleared entries.
 extension ByteStore {
     /// The progress that ``sweep(now:bytesMax:)`` keeps between calls.
     struct SweepState: Sendable {
@@ -12,6 +13,7 @@ extension ByteStore {
         var clearCountSwept = 0
         /// The shard that the current pass has reached. The pass is complete at ``ByteStore/shardCount``.
         var clearingShard = Int.max
+        /// Whether the pass has yet to begin its work in `clearingShard`.
         var isAtShardStart = false
     }
 
@@ -22,15 +24,18 @@ extension ByteStore {
     /// each time it holds a lock. Call it regularly, so that an idle store also frees memory.
     package func expire(now: Tick, entriesMax: Int) -> Int {
         var dropped = 0
-        var idle = 0
-        while idle < shardCount, dropped < entriesMax {
+        var idleShards = 0
+        while idleShards < shardCount, dropped < entriesMax {
             let hand = expiryHand.wrappingAdd(1, ordering: .relaxed).oldValue
             let dropsMax = min(Self.dropsPerLock, entriesMax - dropped)
-            let slice = lockedShards[hand & (shardCount - 1)].withLock { shard in
-                shard.wheel.isBehind(now) ? shard.expire(now: now, dropsMax: dropsMax, scanMax: Self.scansPerLock) : nil
+            let progress = shard(atCursor: hand).pointee.withLock { shard in
+                guard shard.wheel.isBehind(now) else {
+                    return Shard.SweepProgress(isComplete: true)
+                }
+                return shard.expire(now: now, dropsMax: dropsMax, scanMax: Self.scansPerLock)
             }
-            dropped += slice?.dropped ?? 0
-            idle = slice?.isComplete ?? true ? idle + 1 : 0
+            dropped += progress.dropped
+            idleShards = progress.isComplete ? idleShards + 1 : 0
         }
         return dropped
     }
@@ -41,8 +46,16 @@ extension ByteStore {
     package func sweep(now: Tick, bytesMax: Int) -> Bool {
         sweepState.withLock { state in
             var bytesLeft = bytesMax
-            return resizePolicyTables(&bytesLeft) || shrink(&state, &bytesLeft) || collectTombstones(&state, &bytesLeft)
-                || dropCleared(&state, &bytesLeft)
+            if resizePolicyTables(&bytesLeft) {
+                return true
+            }
+            if shrink(&state, &bytesLeft) {
+                return true
+            }
+            if collectTombstones(&state, &bytesLeft) {
+                return true
+            }
+            return dropCleared(&state, &bytesLeft)
         }
     }
 
@@ -82,33 +95,35 @@ extension ByteStore {
 
     // MARK: Sweep phases, each of which returns whether it has work left
 
-    /// Returns pages to the system until the store is within its limit. It starts with free pages, and then evicts round-robin.
+    /// Returns pages to the system until the store is within its limit. It isAtShardStart with free pages, and then evicts round-robin.
     private func shrink(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
-        var idle = 0
-        while shared.budget.pointee.isExceeded, idle < shardCount {
-            if shared.arena.pointee.trim(shared.budget.pointee) > 0 {
+        var idleShards = 0
+        while shared.budget.pointee.isExceeded, idleShards < shardCount {
+            let trimmedPages = shared.arena.pointee.trim(shared.budget.pointee)
+            if trimmedPages > 0 {
                 continue
             }
             if bytesLeft <= 0 {
                 return true
             }
-            let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
-            idle = slice.dropped == 0 && slice.pages == 0 ? idle + 1 : 0
-            bytesLeft -= slice.bytes
+            let progress = shard(atCursor: state.nextShard).pointee.withLock { $0.freePages(1, dropsMax: Self.dropsPerLock) }
+            let isIdle = progress.dropped == 0 && progress.pages == 0
+            idleShards = isIdle ? idleShards + 1 : 0
+            bytesLeft -= progress.bytes
             state.nextShard &+= 1
         }
         return false
     }
 
     private func collectTombstones(_ state: inout SweepState, _ bytesLeft: inout Int) -> Bool {
-        var idle = 0
-        while shared.budget.pointee.hasTooManyTombstones, idle < shardCount {
+        var idleShards = 0
+        while shared.budget.pointee.hasTooManyTombstones, idleShards < shardCount {
             if bytesLeft <= 0 {
                 return true
             }
-            let slice = lockedShards[state.nextShard & (shardCount - 1)].withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
-            idle = slice.dropped == 0 ? idle + 1 : 0
-            bytesLeft -= slice.bytes
+            let progress = shard(atCursor: state.nextShard).pointee.withLock { $0.collectTombstones(dropsMax: Self.dropsPerLock) }
+            idleShards = progress.dropped == 0 ? idleShards + 1 : 0
+            bytesLeft -= progress.bytes
             state.nextShard &+= 1
         }
         return false
@@ -117,24 +132,42 @@ extension ByteStore {
     /// Shrinks oversized frequency sketches. If a sketch could not grow for lack of memory, this evicts values and tries again.
     private func resizePolicyTables(_ bytesLeft: inout Int) -> Bool {
         for number in 0..<shardCount {
-            let memory = BudgetedMemory(shared)
-            while let isGranted = lockedShards[number].withLock({ $0.order.isResizeDue ? $0.order.resize(memory) : nil }) {
+            while true {
+                let step = resizeTables(ofShard: number)
+                if step == .notNeeded {
+                    break
+                }
                 if bytesLeft <= 0 {
                     return true
                 }
                 bytesLeft -= Arena.pageBytes
-                if isGranted {
+                if step == .resized {
                     continue
                 }
                 if shared.budget.pointee.isExceeded {
-                    break
-                }  // Sketches will shrink as values are evicted.
-                guard freePages(1, from: number, except: nil) > 0 else { return false }
+                    break  // Sketches will shrink as values are evicted.
+                }
+                let freedPages = freePages(1, from: number, except: nil)
+                guard freedPages > 0 else { return false }
                 // Small sketches and removal cause tables live on the heap. Decommit the freed pages, so that the budget has room for them.
                 _ = shared.arena.pointee.trim(shared.budget.pointee, for: BudgetedMemory.heapCharge(LineTable.pieceBytes))
             }
         }
         return false
+    }
+
+    private enum ResizeStep {
+        case notNeeded
+        case resized
+        case memoryRefused
+    }
+
+    private func resizeTables(ofShard number: Int) -> ResizeStep {
+        lockedShards[number].withLock { shard in
+            guard shard.order.isResizeDue else { return .notNeeded }
+            let isGranted = shard.order.resize(BudgetedMemory(shared))
+            return isGranted ? .resized : .memoryRefused
+        }
     }
 
     /// Drops cleared entries. One pass over all shards is enough after each clear, because a shard that the pass has visited cannot receive
@@ -150,17 +183,18 @@ extension ByteStore {
             if bytesLeft <= 0 {
                 return true
             }
-            let starts = state.isAtShardStart
+            let isAtShardStart = state.isAtShardStart
             let bytesMax = bytesLeft
-            let slice = lockedShards[state.clearingShard].withLock { shard in
-                if starts {
+            let progress = lockedShards[state.clearingShard].withLock { shard in
+                if isAtShardStart {
                     shard.startClearing()
                 }
                 return shard.dropCleared(scanMax: Self.scansPerLock, bytesMax: bytesMax)
             }
-            bytesLeft -= slice.bytes + (slice.examined - slice.dropped) * EntryRef.bytes
-            state.isAtShardStart = slice.isComplete
-            guard slice.isComplete else { continue }
+            let keptEntries = progress.examined - progress.dropped
+            bytesLeft -= progress.bytes + keptEntries * EntryRef.bytes
+            state.isAtShardStart = progress.isComplete
+            guard progress.isComplete else { continue }
             state.clearingShard += 1
             if state.clearingShard == shardCount {
                 state.clearCountSwept = currentClearCount

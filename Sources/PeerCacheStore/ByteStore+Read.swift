@@ -1,12 +1,24 @@
 package import PeerCacheCore
 internal import Synchronization
 
+/// Reads values. A read first tries to copy a short value without a lock (see ``StoreReader``). If the value is long or has tags, or if
+/// writers keep interfering, the read is repeated under the shard's lock.
 extension ByteStore {
     /// The largest combined size of a key and its value that can be read without the shard's lock. Such a read copies both to the stack.
     static let optimisticReadBytesMax = 1024
     /// Values above this size are copied in steps, and the lock is released between the steps.
     private static let stepBytes = 64 << 10
-    private static let attempts = 3
+    /// Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks in total.
+    private static let stepsMax = 16
+    /// How often a read starts over because of writers, before it switches to a method that blocks them.
+    private static let attemptsMax = 3
+
+    /// What a read found while it held the shard's lock.
+    private enum LockedRead<Result> {
+        case finished(Result)
+        /// The value is too long to copy under the lock.
+        case needsSteps(EntryInfo)
+    }
 
     // MARK: Copying
 
@@ -25,57 +37,63 @@ extension ByteStore {
         key.withUnsafeBytes { key in
             withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
-                let found = readOptimistically(id, key, now: now, start)
-                switch found.outcome {
+                let read = readOptimistically(id, key, now: now, into: start)
+                switch read.outcome {
                 case .miss:
                     return .miss
                 case .needsLock:
-                    return slowCopy(id, key, into: destination, now: now, withTags: withTags)
+                    return copyWithLock(id, key, into: destination, now: now, withTags: withTags)
                 case .hit:
-                    let bytes = Int(found.valueBytes)
-                    guard bytes <= destination.count else {
-                        return .tooSmall(found.info)
+                    let valueBytes = Int(read.valueBytes)
+                    guard valueBytes <= destination.count else {
+                        return .tooSmall(read.info)
                     }
-                    if let target = destination.baseAddress {
-                        target.copyMemory(from: start + ChunkLayout.header + key.count, byteCount: bytes)
-                    }
-                    return .hit(found.info)
+                    let valueStart = start + ChunkLayout.header + key.count
+                    destination.baseAddress?.copyMemory(from: valueStart, byteCount: valueBytes)
+                    return .hit(read.info)
                 }
             }
         }
     }
 
     @inline(never)
-    private func slowCopy(
+    private func copyWithLock(
         _ id: KeyID,
         _ key: UnsafeRawBufferPointer,
         into destination: UnsafeMutableRawBufferPointer,
         now: Tick,
         withTags: Bool
     ) -> ReadResult {
-        for attempt in 1...Self.attempts {
+        for attempt in 1...Self.attemptsMax {
             // The last attempt holds the lock for the whole copy, so that concurrent writes cannot starve the reader.
-            let stepMax = attempt == Self.attempts ? Int.max : Self.stepBytes
-            let (result, isCopied) = shard(of: id).pointee.withLock { shard -> (ReadResult, Bool) in
+            let lockedBytesMax = attempt == Self.attemptsMax ? Int.max : Self.stepBytes
+            let read = shard(of: id).pointee.withLock { shard -> LockedRead<ReadResult> in
                 guard let entry = shard.findAndRecordHit(id, key, now: now) else {
-                    return (.miss, true)
+                    return .finished(.miss)
                 }
                 let info = entry.info
                 let range = info.range(withTags: withTags)
                 guard range.count <= destination.count else {
-                    return (.tooSmall(info), true)
+                    return .finished(.tooSmall(info))
                 }
-                guard range.count <= stepMax else {
-                    return (.hit(info), false)
+                guard range.count <= lockedBytesMax else {
+                    return .needsSteps(info)
                 }
                 if let start = destination.baseAddress {
                     shard.copyContent(entry, range, to: start)
                 }
-                return (.hit(info), true)
+                return .finished(.hit(info))
             }
-            guard !isCopied, case .hit(let info) = result, let start = destination.baseAddress else { return result }
-            if copyInSteps(id, key, info, info.range(withTags: withTags), to: start) {
+
+            switch read {
+            case .finished(let result):
                 return result
+            case .needsSteps(let info):
+                guard let start = destination.baseAddress else { return .hit(info) }
+                let isCopied = copyInSteps(id, key, expecting: info, range: info.range(withTags: withTags), to: start)
+                if isCopied {
+                    return .hit(info)
+                }
             }
         }
         return .miss
@@ -85,23 +103,23 @@ extension ByteStore {
     private func copyInSteps(
         _ id: KeyID,
         _ key: UnsafeRawBufferPointer,
-        _ info: EntryInfo,
-        _ part: Range<Int>,
+        expecting info: EntryInfo,
+        range: Range<Int>,
         to start: UnsafeMutableRawPointer
     ) -> Bool {
-        // Each step walks the value's chain of chunks from the start. With at most 16 steps, that costs about eight full walks in total.
-        let step = max(Self.stepBytes, part.count / 16)
-        var position = part.lowerBound
-        while position < part.upperBound {
-            let range = position..<min(position + step, part.upperBound)
-            let isSame = shard(of: id).pointee.withLock { shard in
+        let bytesPerStep = max(Self.stepBytes, range.count / Self.stepsMax)
+        var position = range.lowerBound
+        while position < range.upperBound {
+            let step = position..<min(position + bytesPerStep, range.upperBound)
+            let target = start + (position - range.lowerBound)
+            let isUnchanged = shard(of: id).pointee.withLock { shard in
                 let handle = shard.find(id, key)
                 guard handle != 0, shard.entries[handle].info == info else { return false }
-                shard.copyContent(shard.entries[handle], range, to: start + (position - part.lowerBound))
+                shard.copyContent(shard.entries[handle], step, to: target)
                 return true
             }
-            guard isSame else { return false }
-            position = range.upperBound
+            guard isUnchanged else { return false }
+            position = step.upperBound
         }
         return true
     }
@@ -130,15 +148,16 @@ extension ByteStore {
         key.withUnsafeBytes { key in
             withUnsafeTemporaryAllocation(byteCount: Self.optimisticReadBytesMax, alignment: 8) { buffer in
                 let start = buffer.baseAddress.unsafelyUnwrapped
-                let found = readOptimistically(id, key, now: now, start)
-                switch found.outcome {
+                let read = readOptimistically(id, key, now: now, into: start)
+                switch read.outcome {
                 case .miss:
                     return false
                 case .needsLock:
-                    return slowVisit(id, key, now: now, limit, withTags: withTags, body)
+                    return visitWithLock(id, key, now: now, upTo: limit, withTags: withTags, body)
                 case .hit:
-                    let value = UnsafeRawBufferPointer(start: start + ChunkLayout.header + key.count, count: Int(found.valueBytes))
-                    body(found.info, value.bytes)
+                    let valueStart = start + ChunkLayout.header + key.count
+                    let value = UnsafeRawBufferPointer(start: valueStart, count: Int(read.valueBytes))
+                    body(read.info, value.bytes)
                     return true
                 }
             }
@@ -146,55 +165,40 @@ extension ByteStore {
     }
 
     @inline(never)
-    private func slowVisit(
+    private func visitWithLock(
         _ id: KeyID,
         _ key: UnsafeRawBufferPointer,
         now: Tick,
-        _ limit: Int,
+        upTo limit: Int,
         withTags: Bool,
         _ body: (EntryInfo, RawSpan) -> Void
     ) -> Bool {
-        enum Step {
-            case done(Bool)
-            case copy(EntryInfo)
-        }
-        for attempt in 1...Self.attempts {
-            let step = shard(of: id).pointee.withLock { shard -> Step in
+        for attempt in 1...Self.attemptsMax {
+            let read = shard(of: id).pointee.withLock { shard -> LockedRead<Bool> in
                 guard let entry = shard.findAndRecordHit(id, key, now: now) else {
-                    return .done(false)
+                    return .finished(false)
                 }
                 let info = entry.info
-                let range = info.range(withTags: withTags)
                 if info.valueBytes > limit {
                     body(info, RawSpan())
-                    return .done(true)
+                    return .finished(true)
                 }
-                if let content = shard.contiguousContent(entry) {
-                    body(info, UnsafeRawBufferPointer(rebasing: content[range]).bytes)
-                    return .done(true)
+                // The last attempt copies a chain under the lock, so that concurrent writes cannot starve the reader.
+                if entry.state.isChain, attempt < Self.attemptsMax {
+                    return .needsSteps(info)
                 }
-                guard attempt == Self.attempts else {
-                    return .copy(info)
+                shard.withContent(of: entry, in: info.range(withTags: withTags)) { content in
+                    body(info, content.bytes)
                 }
-                return withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
-                    if let start = buffer.baseAddress {
-                        shard.copyContent(entry, range, to: start)
-                    }
-                    body(info, UnsafeRawBufferPointer(buffer).bytes)
-                    return .done(true)
-                }
+                return .finished(true)
             }
-            switch step {
-            case .done(let isHit):
+
+            switch read {
+            case .finished(let isHit):
                 return isHit
-            case .copy(let info):
-                let range = info.range(withTags: withTags)
-                let isHit = withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
-                    guard let start = buffer.baseAddress, copyInSteps(id, key, info, range, to: start) else { return false }
-                    body(info, UnsafeRawBufferPointer(buffer).bytes)
-                    return true
-                }
-                if isHit {
+            case .needsSteps(let info):
+                let isVisited = visitInSteps(id, key, expecting: info, withTags: withTags, body)
+                if isVisited {
                     return true
                 }
             }
@@ -202,53 +206,74 @@ extension ByteStore {
         return false
     }
 
+    /// Copies a value to temporary memory in steps, and passes it to `body`. Returns `false` if the value was replaced meanwhile.
+    private func visitInSteps(
+        _ id: KeyID,
+        _ key: UnsafeRawBufferPointer,
+        expecting info: EntryInfo,
+        withTags: Bool,
+        _ body: (EntryInfo, RawSpan) -> Void
+    ) -> Bool {
+        let range = info.range(withTags: withTags)
+        return withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
+            guard let start = buffer.baseAddress else { return false }
+            let isCopied = copyInSteps(id, key, expecting: info, range: range, to: start)
+            guard isCopied else { return false }
+            body(info, UnsafeRawBufferPointer(buffer).bytes)
+            return true
+        }
+    }
+
     // MARK: Lock-free reads
 
-    /// Tries to read an entry without the lock. If the outcome is `.needsLock`, the caller must repeat the read under the shard's lock.
+    /// Tries to read an entry without the lock. After a hit, `buffer` holds a copy of the entry's chunk (see ``ChunkLayout``).
     @inline(__always)
     private func readOptimistically(
         _ id: KeyID,
         _ key: UnsafeRawBufferPointer,
         now: Tick,
-        _ buffer: UnsafeMutableRawPointer
-    )
-        -> OptimisticRead
-    {
+        into buffer: UnsafeMutableRawPointer
+    ) -> OptimisticRead {
         let lockedShard = shard(of: id)
-        let seqLock = reader.seqLock(Slot(hash: id.hash).index &>> shardShift)
+        let seqLock = reader.seqLock(shardNumber(of: id))
         if shared.estimator.pointee.isSampled(id.hash) {
             shared.estimator.pointee.read(id.hash, now: now)
         }
-        for _ in 0..<Self.attempts {
-            let number = seqLock.beginRead()
-            guard number & 1 == 0 else { continue }
-            var found = reader.find(id, key, buffer)
-            guard seqLock.isUnchanged(since: number) else { continue }
-            guard case .hit = found.outcome else { return found }
-            if found.isUnreadable(at: now) || shared.caches.pointee.isCleared(id.cache.value, clock: found.clock, origin: found.origin) {
-                found.outcome = .miss
-                return found
+
+        for _ in 0..<Self.attemptsMax {
+            let sequence = seqLock.beginRead()
+            guard !SeqLock.isWriting(sequence) else { continue }
+            var read = reader.find(id, key, into: buffer)
+            guard seqLock.isUnchanged(since: sequence) else { continue }
+            guard case .hit = read.outcome else { return read }
+
+            if read.isUnreadable(at: now) || shared.caches.pointee.isCleared(id.cache.value, clock: read.clock, origin: read.origin) {
+                read.outcome = .miss
+                return read
             }
-            if seqLock.hitFilter.shouldRecordHit(found.tail) {
+            if seqLock.hitFilter.shouldRecordHit(read.status) {
                 // Skip recording the hit if a writer is active, because the entry may have moved. A later hit will be recorded instead.
                 _ = lockedShard.pointee.withLockIfAvailable { shard in
-                    if seqLock.beginRead() == number {
-                        shard.order.hit(found.handle, shard.entries)
+                    if seqLock.beginRead() == sequence {
+                        shard.order.hit(read.handle, shard.entries)
                     }
                 }
             }
-            return found
+            return read
         }
         return OptimisticRead(outcome: .needsLock)
     }
-}
 
-extension ByteStore {
+    // MARK: Recording hits
+
     /// Counts a use of an entry without reading it. `hash` is the upper half of the key's hash.
     package func recordRead(hash: UInt32, in cache: CacheIndex) {
-        shard(of: KeyID(hash: UInt64(hash) << 32, cache: cache)).pointee.withLock { shard in
+        let id = KeyID(hash: StoredHash.widened(hash), cache: cache)
+        shard(of: id).pointee.withLock { shard in
             let entries = shard.entries
-            let handle = shard.index.find(hash) { entries[$0].hash == hash && entries[$0].cache == cache.value }
+            let handle = shard.index.find(hash) { candidate in
+                entries[candidate].hash == hash && entries[candidate].cache == cache.value
+            }
             if handle != 0, !entries[handle].state.isTombstone {
                 shard.order.hit(handle, entries)
             }

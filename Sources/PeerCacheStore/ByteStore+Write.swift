@@ -1,6 +1,7 @@
 package import PeerCacheCore
 internal import Synchronization
 
+/// Writes and removes entries. Each method builds a ``WriteRequest``, and repeats it in the key's shard until there is room.
 extension ByteStore {
     /// The maximum number of attempts to make room before a write is discarded. A few are enough, unless other writers keep taking the
     /// memory that was freed.
@@ -28,10 +29,8 @@ extension ByteStore {
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
-                write(
-                    WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now),
-                    makeStamp: makeStamp
-                )
+                let request = WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, .explicit), tags: tags, now: now)
+                return write(request, makeStamp: makeStamp)
             }
         }
     }
@@ -51,13 +50,13 @@ extension ByteStore {
         makeStamp: (Stamp) -> Stamp?
     ) -> (WriteResult, Stamp) {
         key.withUnsafeBytes { key in
-            withTombstone(version, keepUntil) { content in
+            withTombstone(version: version, keepUntil: keepUntil) { content in
                 write(WriteRequest(id: id, key: key, content: content, now: now), makeStamp: makeStamp)
             }
         }
     }
 
-    private func withTombstone<R>(_ version: UInt64?, _ keepUntil: Tick, _ body: (WriteRequest.Content) -> R) -> R {
+    private func withTombstone<Result>(version: UInt64?, keepUntil: Tick, _ body: (WriteRequest.Content) -> Result) -> Result {
         guard let version else {
             return body(.tombstone(UnsafeRawBufferPointer(start: nil, count: 0), keepUntil: keepUntil))
         }
@@ -78,7 +77,8 @@ extension ByteStore {
     ) -> WriteResult {
         key.withUnsafeBytes { key in
             value.withUnsafeBytes { value in
-                write(WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, kind), tags: tags, now: now), stamp: stamp).0
+                let request = WriteRequest(id: id, key: key, content: .value(value, ttl: ttl, kind), tags: tags, now: now)
+                return write(request, stamp: stamp).result
             }
         }
     }
@@ -91,11 +91,11 @@ extension ByteStore {
         stamp: Stamp,
         keepUntil: Tick,
         now: Tick
-    )
-        -> WriteResult
-    {
+    ) -> WriteResult {
         key.withUnsafeBytes { key in
-            withTombstone(version, keepUntil) { content in write(WriteRequest(id: id, key: key, content: content, now: now), stamp: stamp).0
+            withTombstone(version: version, keepUntil: keepUntil) { content in
+                let request = WriteRequest(id: id, key: key, content: content, now: now)
+                return write(request, stamp: stamp).result
             }
         }
     }
@@ -106,7 +106,10 @@ extension ByteStore {
     package func drop(_ id: KeyID, _ key: RawSpan, below limit: Stamp? = nil) -> Bool {
         withShard(of: id, key) { shard, key in
             let handle = shard.find(id, key)
-            guard handle != 0, limit.map({ shard.entries[handle].info.stamp < $0 }) ?? true else { return false }
+            guard handle != 0 else { return false }
+            if let limit, shard.entries[handle].stamp >= limit {
+                return false
+            }
             let wasCleared = shard.isCleared(shard.entries[handle])
             shard.drop(handle, wasCleared ? .cleared : .outdated)
             shard.publishAge()
@@ -115,7 +118,11 @@ extension ByteStore {
     }
 
     /// Writes with `stamp`, or with the stamp that `makeStamp` returns if `stamp` is `nil`.
-    func write(_ request: WriteRequest, stamp: Stamp? = nil, makeStamp: (Stamp) -> Stamp? = { _ in nil }) -> (WriteResult, Stamp) {
+    func write(
+        _ request: WriteRequest,
+        stamp: Stamp? = nil,
+        makeStamp: (Stamp) -> Stamp? = { _ in nil }
+    ) -> (result: WriteResult, stamp: Stamp) {
         guard let cacheState = shared.caches.pointee.state(request.id.cache.value) else {
             return (.notReplica, .zero)
         }
@@ -126,27 +133,36 @@ extension ByteStore {
         var pending = PendingWrite()
         var rounds = 0
         while true {
-            let mayWait = rounds < Self.roundsMax
-            let mayChooseDonor = rounds < Self.donorRoundsMax
-            let step = ownShard.pointee.withLock {
-                $0.write(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, makeStamp: makeStamp)
+            let strategy = roomStrategy(inRound: rounds)
+            let step = ownShard.pointee.withLock { shard in
+                shard.write(request, stamp: stamp, &pending, strategy: strategy, makeStamp: makeStamp)
             }
             rounds += 1
+
             switch step {
             case .done(let result, let stamp):
-                if cacheState.pointee.quota.load(ordering: .relaxed) > 0, result == .stored, !request.isTombstone {
-                    enforceQuota(request.id.cache.value, from: request.id.slot.index &>> shardShift &+ 1)
+                let hasQuota = cacheState.pointee.quota.load(ordering: .relaxed) > 0
+                if hasQuota, result == .stored, !request.isTombstone {
+                    enforceQuota(request.id.cache.value, from: shardNumber(of: request.id) &+ 1)
                 }
                 return (result, stamp)
             case .retry:
                 break
             case .blocked(let donor):
                 // No lock is held here. If no other shard can free a page, allow only one more attempt.
-                if freePages(1, from: donor, except: ownShard) == 0, !mayChooseDonor {
+                let freedPages = freePages(1, from: donor, except: ownShard)
+                if freedPages == 0, strategy != .preferDonor {
                     rounds = Self.roundsMax
                 }
             }
         }
+    }
+
+    private func roomStrategy(inRound round: Int) -> RoomStrategy {
+        if round < Self.donorRoundsMax {
+            return .preferDonor
+        }
+        return round < Self.roundsMax ? .preferOwnShard : .lastAttempt
     }
 
     /// Evicts from each other shard in turn, starting at `donor`, until `pages` pages are free. Returns the number of pages freed.

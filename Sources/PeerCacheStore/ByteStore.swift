@@ -1,6 +1,6 @@
 // PeerCacheStore keeps the encoded entries that a peer owns or replicates, within a fixed memory limit. The engine calls `ByteStore`, which
-// routes each key to a `Shard`. A shard has a hash index (`ShardIndex`), a slab allocator (`Slab`) over the shared `Arena`, eviction lists
-// (`EvictionOrder` and the Policy folder), a `TimerWheel` for expiry, and the eviction watermarks of its slots.
+// routes each key to a `Shard`. A shard has a hash index (the Index folder), a slab allocator over a shared arena (Memory), eviction lists
+// (Eviction), a timer wheel (Expiry), and the eviction watermarks of its slots (Slots). All shards share one log of tag removals (Tags).
 
 package import PeerCacheCore
 internal import Synchronization
@@ -16,6 +16,9 @@ internal import Synchronization
 package final class ByteStore: @unchecked Sendable {  // The pointers never change, and their targets are synchronized.
     package static let limitMin = 1 << 20
     private static let shardsMax = 256
+    private static let shardBytesMin = 64 << 10
+    /// Unless the caller sets `limitMax`, the store reserves enough address space for its limit to grow by this factor.
+    private static let growthFactor = 4
     /// The eviction policy sizes its tables for entries of this size. The estimate is deliberately high, so that the tables start small.
     private static let bytesPerEntryExpected = 2048
 
@@ -31,6 +34,7 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
     /// The lowest limit that ``setLimit(_:)`` can set.
     let minimumLimit: Int
     let sweepState = Lock(SweepState())
+    /// Selects the shard that ``expire(now:entriesMax:)`` visits next.
     let expiryHand = Atomic<Int>(0)
     /// Counts the clear operations on all caches of this store.
     let clearCount = Atomic<Int>(0)
@@ -58,29 +62,31 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         guard limit >= Self.limitMin else {
             throw .limitTooSmall(bytes: limit, minimum: Self.limitMin)
         }
-        let shardsMax = min(Self.shardsMax, Self.powerOfTwo(atMost: limit / (64 << 10)))
-        let count = shards ?? Self.powerOfTwo(atMost: min(32, max(limit / (16 << 20), min(8, limit / (4 << 20)))))
+        let shardsMax = min(Self.shardsMax, Self.powerOfTwo(atMost: limit / Self.shardBytesMin))
+        let count = shards ?? Self.defaultShardCount(limit: limit)
         guard count >= 1, count <= shardsMax, count.nonzeroBitCount == 1 else {
             throw .invalidShards(count: count, max: shardsMax)
         }
 
         let plan = FixedLayout(limit: limit, shards: count)
         let fixedCharge = plan.bytes + count * Self.shardCharge + Self.sharedCharge(count) + MissRatioEstimator.charge(limit: limit)
-        let arenaBytes = min(Arena.bytesMax, max(limitMax ?? limit.multipliedReportingOverflow(by: 4).partialValue, limit))
+        let highestLimit = limitMax ?? limit &* Self.growthFactor
+        let arenaBytes = min(Arena.bytesMax, max(highestLimit, limit))
         guard let fixed = pages.reserve(plan.bytes) else {
             throw .noMemory(bytes: plan.bytes)
         }
         guard pages.commit(fixed.base, plan.bytes),
-            let arena = Arena(bytes: arenaBytes, extentBytes: limit < 64 << 20 ? 256 << 10 : 2 << 20, source: pages)
+            let arena = Arena(bytes: arenaBytes, extentBytes: Self.extentBytes(limit: limit), source: pages)
         else {
             pages.release(fixed)
             throw .noMemory(bytes: arenaBytes)
         }
+
         self.pages = pages
         fixedMemory = fixed
         shardCount = count
         shardShift = (Slot.count / count).trailingZeroBitCount
-        minimumLimit = max(plan.watermarksPerSlot << 20, count * (64 << 10))
+        minimumLimit = max(plan.watermarksPerSlot * FixedLayout.limitPerWatermark, count * Self.shardBytesMin)
         fixedBytes = fixedCharge
         shared = StoreShared(limit: limit, shards: count, policy: policy, arena: arena)
         lockedShards = .allocate(capacity: count)
@@ -109,46 +115,78 @@ package final class ByteStore: @unchecked Sendable {  // The pointers never chan
         pages.release(fixedMemory)
     }
 
-    private static var shardCharge: Int {
-        MemoryLayout<Lock<Shard>>.stride + MallocSize.charge(MemoryLayout<Shard>.stride) + MallocSize.charge(64)
-            + EvictionOrder.setCharge
+    private static func defaultShardCount(limit: Int) -> Int {
+        let mebibytes = limit >> 20
+        let smallShards = min(8, mebibytes / 4)
+        let largeShards = min(32, mebibytes / 16)
+        return powerOfTwo(atMost: max(smallShards, largeShards))
     }
 
+    /// Returns the step by which the arena grows. It is one huge page, unless that would be a large part of the limit.
+    private static func extentBytes(limit: Int) -> Int {
+        let smallStoreBytes = 64 << 20
+        let smallExtentBytes = 256 << 10
+        return limit < smallStoreBytes ? smallExtentBytes : PageSource.alignment
+    }
+
+    /// The heap memory of one shard.
+    private static var shardCharge: Int {
+        let mutexBytes = 64
+        let lockCharge = MemoryLayout<Lock<Shard>>.stride + MallocSize.charge(mutexBytes)
+        return lockCharge + MallocSize.charge(MemoryLayout<Shard>.stride) + EvictionOrder.setCharge
+    }
+
+    /// Returns the heap memory of the ``StoreShared`` state.
     private static func sharedCharge(_ shards: Int) -> Int {
-        ShardAges.charge(shards: shards) + CacheTable.directoryCharge + MallocSize.charge(MemoryLayout<CacheTable>.stride)
-            + MallocSize.charge(MemoryLayout<ByteBudget>.stride) + MallocSize.charge(MemoryLayout<Arena>.stride)
+        let cacheTable = CacheTable.directoryCharge + MallocSize.charge(MemoryLayout<CacheTable>.stride)
+        let budget = MallocSize.charge(MemoryLayout<ByteBudget>.stride)
+        let arena = MallocSize.charge(MemoryLayout<Arena>.stride)
+        return ShardAges.charge(shards: shards) + cacheTable + budget + arena
     }
 
     static func powerOfTwo(atMost number: Int) -> Int {
-        1 << (Int.bitWidth - 1 - max(1, number).leadingZeroBitCount)
+        1 << max(1, number).highestBit
     }
+
+    // MARK: Shards
 
     @inline(__always)
     func shard(ofSlot slot: Int) -> UnsafeMutablePointer<Lock<Shard>>? {
         guard slot >= 0, slot < Slot.count else { return nil }
-        return lockedShards + slot >> shardShift
+        return lockedShards + (slot >> shardShift)
     }
 
     @inline(__always)
     func shard(of id: KeyID) -> UnsafeMutablePointer<Lock<Shard>> {
-        lockedShards + Slot(hash: id.hash).index &>> shardShift
+        lockedShards + shardNumber(of: id)
+    }
+
+    func shardNumber(of id: KeyID) -> Int {
+        id.slot.index &>> shardShift
+    }
+
+    /// Returns the shard for a counter that visits all shards round-robin.
+    func shard(atCursor cursor: Int) -> UnsafeMutablePointer<Lock<Shard>> {
+        lockedShards + (cursor & (shardCount - 1))
     }
 
     /// Calls `body` with the key's shard, under its lock.
     @inline(__always)
     func withShard<Result>(of id: KeyID, _ key: RawSpan, _ body: (inout Shard, UnsafeRawBufferPointer) -> Result) -> Result {
-        key.withUnsafeBytes { key in shard(of: id).pointee.withLock { body(&$0, key) } }
+        key.withUnsafeBytes { key in
+            shard(of: id).pointee.withLock { shard in body(&shard, key) }
+        }
     }
 
     /// Returns the metadata of a key's entry, even if the entry is a tombstone or has expired. Returns `nil` if the entry was cleared. This
     /// does not affect the eviction order.
     package func entryInfo(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
-        withShard(of: id, key) { $0.storedEntry(id, $1)?.info }
+        withShard(of: id, key) { shard, key in shard.storedEntry(id, key)?.info }
     }
 
     /// Returns the stamp that a new write of the key must exceed. This is normally the entry's stamp. The result is higher if one of the
     /// value's tags was removed. For a key without an entry, the result is the higher of the bucket's watermark and the cache's watermark.
     package func latestKnownStamp(_ id: KeyID, _ key: RawSpan) -> Stamp {
-        withShard(of: id, key) { $0.latestKnownStamp(id, $1) }
+        withShard(of: id, key) { shard, key in shard.latestKnownStamp(id, key) }
     }
 }

@@ -26,21 +26,27 @@ struct CacheCounts: ~Copyable {
 
     @inline(__always)
     func addEviction() {
-        evictions.store(evictions.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
+        Self.add(1, to: evictions)
     }
 
     /// The bytes used by values, without tombstones. A cache's quota applies to this amount.
     var currentValueBytes: Int { valueBytes.load(ordering: .relaxed) }
 
+    /// Adds an entry if `sign` is 1, or subtracts it if `sign` is -1. `difference` is the entry's charge multiplied by `sign`.
     @inline(__always)
-    func add(bytes more: Int, isTombstone: Bool, sign: Int) {
-        bytes.store(bytes.load(ordering: .relaxed) &+ more, ordering: .relaxed)
+    func add(bytes difference: Int, isTombstone: Bool, sign: Int) {
+        Self.add(difference, to: bytes)
         if isTombstone {
-            tombstones.store(tombstones.load(ordering: .relaxed) &+ sign, ordering: .relaxed)
+            Self.add(sign, to: tombstones)
         } else {
-            entries.store(entries.load(ordering: .relaxed) &+ sign, ordering: .relaxed)
-            valueBytes.store(valueBytes.load(ordering: .relaxed) &+ more, ordering: .relaxed)
+            Self.add(sign, to: entries)
+            Self.add(difference, to: valueBytes)
         }
+    }
+
+    private static func add(_ amount: Int, to counter: borrowing Atomic<Int>) {
+        let sum = counter.load(ordering: .relaxed) &+ amount
+        counter.store(sum, ordering: .relaxed)
     }
 
     var usage: CacheUsage {

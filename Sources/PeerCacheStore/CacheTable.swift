@@ -8,6 +8,7 @@ struct CacheTable: ~Copyable {
     static let nameBytesMax = 128
     private static let perPage = 16
     private static let pageCount = cachesMax / perPage
+    private static let pageAlignment = 64
     private static let statesBytes = perPage * MemoryLayout<CacheState>.stride
     private static let countsBytes = perPage * MemoryLayout<CacheCounts>.stride
     static let directoryCharge = MallocSize.charge(pageCount * MemoryLayout<Page>.stride)
@@ -34,18 +35,19 @@ struct CacheTable: ~Copyable {
     }
 
     deinit {
+        // The states and counters in a page need no deinitialization.
         for number in 0..<Self.pageCount {
             pages[number].load(ordering: .relaxed)?.deallocate()
-        }  // The states need no deinitialization.
+        }
         pages.deinitialize(count: Self.pageCount)
         pages.deallocate()
     }
 
     private var pageBytes: Int { Self.statesBytes + shards * Self.countsBytes }
-    private var pageCharge: Int { MallocSize.charge(pageBytes + 64) }  // The extra 64 bytes allow for alignment.
+    private var pageCharge: Int { MallocSize.charge(pageBytes + Self.pageAlignment) }
 
     private func makePage() -> UnsafeMutableRawPointer {
-        let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: 64)
+        let page = UnsafeMutableRawPointer.allocate(byteCount: pageBytes, alignment: Self.pageAlignment)
         let states = page.bindMemory(to: CacheState.self, capacity: Self.perPage)
         let counts = (page + Self.statesBytes).bindMemory(to: CacheCounts.self, capacity: shards * Self.perPage)
         for position in 0..<Self.perPage {
@@ -59,18 +61,23 @@ struct CacheTable: ~Copyable {
 
     /// Returns the bytes charged for a cache's name. The charge covers the string and its entries in `names` and `indices`.
     static func nameCharge(_ name: String) -> Int {
-        MallocSize.charge(name.utf8.count + 32) + 128
+        let stringHeaderBytes = 32
+        let registryBytes = 128
+        return MallocSize.charge(name.utf8.count + stringHeaderBytes) + registryBytes
     }
 
     @inline(__always)
     private func page(_ cache: UInt16) -> UnsafeMutableRawPointer? {
-        Int(cache) < Self.cachesMax ? pages[Int(cache) / Self.perPage].load(ordering: .acquiring) : nil
+        guard Int(cache) < Self.cachesMax else { return nil }
+        return pages[Int(cache) / Self.perPage].load(ordering: .acquiring)
     }
 
     /// Returns a cache's state, or `nil` if the index is beyond the allocated pages. This takes one or two loads and no lock.
     @inline(__always)
     func state(_ cache: UInt16) -> UnsafeMutablePointer<CacheState>? {
-        page(cache).map { $0.assumingMemoryBound(to: CacheState.self) + Int(cache) % Self.perPage }
+        guard let page = page(cache) else { return nil }
+        let states = page.assumingMemoryBound(to: CacheState.self)
+        return states + Int(cache) % Self.perPage
     }
 
     @inline(__always)
@@ -78,6 +85,13 @@ struct CacheTable: ~Copyable {
         guard let page = page(cache) else { return nil }
         let counts = (page + Self.statesBytes).assumingMemoryBound(to: CacheCounts.self)
         return counts + (shard &* Self.perPage &+ Int(cache) % Self.perPage)
+    }
+
+    /// Returns a cache's quota in bytes, or `nil` if it has none.
+    func quota(_ cache: UInt16) -> Int? {
+        guard let cacheState = state(cache) else { return nil }
+        let quota = cacheState.pointee.quota.load(ordering: .relaxed)
+        return quota > 0 ? quota : nil
     }
 
     func valueBytes(_ cache: UInt16) -> Int {
@@ -89,7 +103,11 @@ struct CacheTable: ~Copyable {
     }
 
     func evictions(_ cache: UInt16) -> Int {
-        (0..<shards).reduce(0) { $0 &+ (counts(cache, shard: $1)?.pointee.currentEvictions ?? 0) }
+        var evictions = 0
+        for shard in 0..<shards {
+            evictions &+= counts(cache, shard: shard)?.pointee.currentEvictions ?? 0
+        }
+        return evictions
     }
 
     func usage(_ cache: UInt16) -> CacheUsage {
@@ -136,7 +154,8 @@ struct CacheTable: ~Copyable {
     var charge: Int {
         self.registry.withLock { registry in
             let pages = (registry.names.count + Self.perPage - 1) / Self.perPage
-            return registry.names.reduce(pages * pageCharge) { $0 + Self.nameCharge($1) }
+            let namesCharge = registry.names.reduce(0) { $0 + Self.nameCharge($1) }
+            return pages * pageCharge + namesCharge
         }
     }
 
@@ -172,12 +191,14 @@ struct CacheTable: ~Copyable {
     /// Returns the stamp up to which a cache has been cleared, or ``Stamp/zero`` if it never was.
     func watermark(_ cache: UInt16) -> Stamp {
         guard let cacheState = state(cache) else { return .zero }
+        // No real stamp has a clock of zero, so a cache that was never cleared needs no lock.
         if cacheState.pointee.watermarkClock.load(ordering: .acquiring) == 0 {
             return .zero
-        }  // No real stamp has a clock of zero.
-        return self.registry.withLock { registry in
+        }
+        return registry.withLock { registry in
             guard Int(cache) < registry.watermarkOrigins.count else { return .zero }
-            return Stamp(clock: cacheState.pointee.watermarkClock.load(ordering: .relaxed), origin: registry.watermarkOrigins[Int(cache)])
+            let clock = cacheState.pointee.watermarkClock.load(ordering: .relaxed)
+            return Stamp(clock: clock, origin: registry.watermarkOrigins[Int(cache)])
         }
     }
 

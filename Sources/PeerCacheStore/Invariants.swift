@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
+/// Checks that a store's data structures agree with each other. Tests call this after every step of their workloads.
 extension ByteStore {
     /// Recounts all data structures and compares the results with the counters. This is for tests, and must not run during writes.
     /// - Returns: A description of the first inconsistency, or `nil` if there is none.
@@ -35,6 +36,10 @@ extension ByteStore {
         if shared.budget.pointee.tombstoneBytes.load(ordering: .relaxed) != tombstoneBytes {
             return "tombstone bytes do not match"
         }
+        return checkCacheUsage(usage)
+    }
+
+    private func checkCacheUsage(_ usage: [UInt16: CacheUsage]) -> String? {
         for cache in 0..<UInt16(shared.caches.pointee.count) {
             let counted = self.usage(of: CacheIndex(cache))
             let recounted = usage[cache] ?? CacheUsage()
@@ -47,6 +52,7 @@ extension ByteStore {
 }
 
 extension Shard {
+    /// The totals that a walk through the shard's index has found.
     struct Recount: Sendable {
         var problem: String? = nil
         var pages = 0
@@ -79,7 +85,7 @@ extension Shard {
         if let problem = checkOrder(values: recount.entries - recount.tombstones) {
             return problem
         }
-        if let problem = checkList(tombstones.front, tombstones.back, queue: 0, tombstones: true, count: recount.tombstones) {
+        if let problem = checkList(tombstones, count: recount.tombstones) {
             return problem
         }
         if wheel.count != recount.expiring {
@@ -95,7 +101,10 @@ extension Shard {
         var hash = index.hashes.lowerBound
         while hash < index.hashes.upperBound {
             let start = UInt32(truncatingIfNeeded: hash)
-            index.forEachDirectory(from: start) { recount.items[Int(IndexWord.directoryClass($0.word.depth))] += 1 }
+            index.forEachDirectory(from: start) { directory in
+                let sizeClass = IndexWord.directoryClass(directory.word.depth)
+                recount.items[Int(sizeClass)] += 1
+            }
             let location = index.location(start)
             if !location.word.isEmpty {
                 recount.items[Int(IndexWord.linesClass(location.word.lines))] += 1
@@ -110,16 +119,22 @@ extension Shard {
         let state = entry.state
         let layout = layout(entry)
         recount.entries += 1
-        recount.expiring += state.expires ? 1 : 0
-        recount.usage[entry.cache, default: CacheUsage()].bytes += charge(entry)
+        if state.expires {
+            recount.expiring += 1
+        }
+
+        let bytes = charge(entry)
+        var usage = CacheUsage(bytes: bytes)
         if state.isTombstone {
             recount.tombstones += 1
-            recount.tombstoneBytes += charge(entry)
-            recount.usage[entry.cache, default: CacheUsage()].tombstones += 1
+            recount.tombstoneBytes += bytes
+            usage.tombstones = 1
         } else {
-            recount.usage[entry.cache, default: CacheUsage()].entries += 1
-            recount.usage[entry.cache, default: CacheUsage()].valueBytes += charge(entry)
+            usage.entries = 1
+            usage.valueBytes = bytes
         }
+        recount.usage[entry.cache, default: CacheUsage()].add(usage)
+
         recount.items[Int(SizeClass.entry)] += 1
         recount.items[Int(layout.firstClass)] += 1
         if layout.isChain {
@@ -140,14 +155,14 @@ extension Shard {
     private func checkOrder(values: Int) -> String? {
         var count = 0
         for list in order.lists {
-            if let problem = checkList(list.front, list.back, queue: list.queue, tombstones: false, count: list.count) {
+            if let problem = checkList(list, count: list.count) {
                 return problem
             }
             count += list.count
             var cost = 0
             var handle = list.front
             while handle != 0 {
-                cost = cost + charge(entries[handle])
+                cost += charge(entries[handle])
                 handle = entries[handle].older
             }
             if cost != list.cost {
@@ -157,16 +172,17 @@ extension Shard {
         return count == values ? nil : "\(count) values are in lists, \(values) found"
     }
 
-    private func checkList(_ front: UInt32, _ back: UInt32, queue: UInt8, tombstones: Bool, count: Int) -> String? {
+    private func checkList(_ list: PolicyList, count: Int) -> String? {
+        let holdsTombstones = list.queue == tombstones.queue
         var seen = 0
         var before = UInt32(0)
-        var handle = front
+        var handle = list.front
         while handle != 0 {
             let entry = entries[handle]
             if entry.newer != before {
-                return "list of \(tombstones ? "tombstones" : "values") is not linked both ways at \(handle)"
+                return "list of \(holdsTombstones ? "tombstones" : "values") is not linked both ways at \(handle)"
             }
-            if entry.state.isTombstone != tombstones || entry.state.bits & PolicyState.queueMask != queue {
+            if entry.state.isTombstone != holdsTombstones || entries.queue(handle) != list.queue {
                 return "entry \(handle) is in the wrong list"
             }
             seen += 1
@@ -176,7 +192,7 @@ extension Shard {
             before = handle
             handle = entry.older
         }
-        if back != before {
+        if list.back != before {
             return "the back of a list is not its last entry"
         }
         return seen == count ? nil : "a list has \(seen) entries instead of \(count)"

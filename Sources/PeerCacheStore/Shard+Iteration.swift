@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 
+/// Walks through the entries of a bucket, for transfers and for comparisons between replicas.
 extension Shard {
     /// Visits a bucket's entries in hash order, and returns the bucket's eviction watermark. Expired and cleared entries are dropped first.
     /// - Parameter body: Receives each entry's tags and value (``EntryInfo/split(_:)``), or `nil` if their size exceeds `valueBytesMax()`.
@@ -10,34 +11,33 @@ extension Shard {
         valueBytesMax: () -> Int,
         _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
     ) -> Stamp {
-        let last = UInt32(truncatingIfNeeded: bucket.index) << 15 | 0x7FFF
-        var start: UInt32? = last & ~0x7FFF
-        while let from = start, from <= last {
-            start = index.withHandles(ofSlot: bucket.slot, from: from) { handles in
-                var part = UnsafeMutableBufferPointer(rebasing: handles[..<dropUnreadable(handles, now: now)])
-                part.sort { entries[$0].hash < entries[$1].hash }
-                for handle in part where entries[handle].hash <= last {
-                    let entry = entries[handle]
-                    if !entry.info.isTombstone, Int(entry.contentBytes) > valueBytesMax() {
-                        body(entry.id, key(entry), infoWithVersion(entry), nil)
-                    } else {
-                        visit(entry, body)
-                    }
+        let last = UInt32(truncatingIfNeeded: StoredHash.first(inBucket: bucket.index + 1) - 1)
+        var cursor: UInt32? = UInt32(truncatingIfNeeded: StoredHash.first(inBucket: bucket.index))
+        while let start = cursor, start <= last {
+            cursor = index.withHandles(ofSlot: bucket.slot, from: start) { handles in
+                let readableCount = dropUnreadable(handles, now: now)
+                var readable = UnsafeMutableBufferPointer(rebasing: handles[..<readableCount])
+                readable.sort { entries[$0].hash < entries[$1].hash }
+                for handle in readable where entries[handle].hash <= last {
+                    visit(entries[handle], valueBytesMax: valueBytesMax, body)
                 }
             }
         }
         return slots.watermark(bucket)
     }
 
-    private func visit(_ entry: EntryRef, _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void) {
-        if let content = contiguousContent(entry) {
-            return body(entry.id, key(entry), entry.info, content)
+    private func visit(
+        _ entry: EntryRef,
+        valueBytesMax: () -> Int,
+        _ body: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer?) -> Void
+    ) {
+        let contentBytes = Int(entry.contentBytes)
+        if !entry.info.isTombstone, contentBytes > valueBytesMax() {
+            body(entry.id, key(entry), infoWithVersion(entry), nil)
+            return
         }
-        withUnsafeTemporaryAllocation(byteCount: Int(entry.contentBytes), alignment: 16) { buffer in
-            if let start = buffer.baseAddress {
-                copyContent(entry, 0..<buffer.count, to: start)
-            }
-            body(entry.id, key(entry), entry.info, UnsafeRawBufferPointer(buffer))
+        withContent(of: entry, in: 0..<contentBytes) { content in
+            body(entry.id, key(entry), entry.info, content)
         }
     }
 

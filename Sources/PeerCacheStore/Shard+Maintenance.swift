@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 
+/// The steps of background maintenance. Each does a bounded amount of work, so that the shard's lock is soon released again.
 extension Shard {
     /// The work that one step of background maintenance has done.
     struct SweepProgress: Sendable {
@@ -12,22 +13,23 @@ extension Shard {
         var isComplete = false
     }
 
+    /// Drops up to `dropsMax` expired entries, and examines at most `scanMax` entries of the timer wheel.
     mutating func expire(now: Tick, dropsMax: Int, scanMax: Int) -> SweepProgress {
-        var slice = SweepProgress()
+        var progress = SweepProgress()
         var scansLeft = scanMax
         self.now = now
-        while slice.dropped < dropsMax {
+        while progress.dropped < dropsMax {
             guard case .due(let handle) = wheel.next(now: now, scansLeft: &scansLeft, entries) else {
-                slice.isComplete = scansLeft > 0
+                progress.isComplete = scansLeft > 0
                 break
             }
             drop(handle, .due)
-            slice.dropped += 1
+            progress.dropped += 1
         }
-        if slice.dropped > 0 {
+        if progress.dropped > 0 {
             publishAge()
         }
-        return slice
+        return progress
     }
 
     /// Starts a new pass of ``dropCleared(scanMax:bytesMax:)``.
@@ -38,35 +40,35 @@ extension Shard {
     /// Drops cleared entries, one index block at a time, resuming where the last call stopped. The pass may skip entries that are inserted
     /// while it runs. Those entries are newer than the clear that started the pass, because the store rejects older writes.
     mutating func dropCleared(scanMax: Int, bytesMax: Int) -> SweepProgress {
-        var slice = SweepProgress()
-        while clearingHash < index.hashes.upperBound, slice.examined < scanMax, slice.bytes < bytesMax {
+        var progress = SweepProgress()
+        while clearingHash < index.hashes.upperBound, progress.examined < scanMax, progress.bytes < bytesMax {
             let hash = UInt32(truncatingIfNeeded: clearingHash)
             let location = index.location(hash)
             clearingHash = index.end(of: location, hash)
             index.withHandles(in: location.word) { handles in
-                slice.examined += handles.count
+                progress.examined += handles.count
                 for handle in handles where isCleared(entries[handle]) {
-                    slice.bytes += charge(entries[handle])
-                    slice.dropped += 1
+                    progress.bytes += charge(entries[handle])
+                    progress.dropped += 1
                     drop(handle, .cleared)
                 }
             }
         }
-        slice.isComplete = clearingHash >= index.hashes.upperBound
-        if slice.dropped > 0 {
+        progress.isComplete = clearingHash >= index.hashes.upperBound
+        if progress.dropped > 0 {
             publishAge()
         }
-        return slice
+        return progress
     }
 
     /// Drops the oldest tombstones while the tombstones of all shards exceed their share of the limit.
     mutating func collectTombstones(dropsMax: Int) -> SweepProgress {
-        var slice = SweepProgress()
-        while slice.dropped < dropsMax, tombstones.back != 0, shared.budget.pointee.hasTooManyTombstones {
-            slice.bytes += charge(entries[tombstones.back])
+        var progress = SweepProgress()
+        while progress.dropped < dropsMax, tombstones.back != 0, shared.budget.pointee.hasTooManyTombstones {
+            progress.bytes += charge(entries[tombstones.back])
             drop(tombstones.back, .collected)
-            slice.dropped += 1
+            progress.dropped += 1
         }
-        return slice
+        return progress
     }
 }

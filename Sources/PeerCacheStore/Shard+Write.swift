@@ -1,10 +1,13 @@
 internal import PeerCacheCore
 
+/// Writes an entry into a shard. The caller holds the shard's lock.
 extension Shard {
     /// The maximum number of entries that a writer evicts without releasing the lock.
     static let evictionsMax = 256
     /// The maximum number of expired entries that a writer drops before it writes.
     private static let expiriesPerWrite = 16
+    /// The maximum number of timer wheel entries that a writer examines to find them.
+    private static let expiryScansPerWrite = 64
 
     /// Implements `set`, `remove` and `apply`. It finds the entry, checks the stamp, allocates memory, and then stores the new entry.
     ///
@@ -13,18 +16,15 @@ extension Shard {
     /// - Parameters:
     ///   - stamp: The write's stamp. If it is `nil`, `makeStamp` is called once with the key's latest known stamp.
     ///   - pending: The memory allocated by earlier attempts. It is empty again when the result is `.done`.
-    ///   - mayWait: `false` if other shards cannot free any more memory. A write that does not fit is then discarded.
-    ///   - mayChooseDonor: Whether to prefer evicting from a shard that has much older values.
     mutating func write(
         _ request: WriteRequest,
         stamp: Stamp?,
         _ pending: inout PendingWrite,
-        mayWait: Bool,
-        mayChooseDonor: Bool,
+        strategy: RoomStrategy,
         makeStamp: (Stamp) -> Stamp?
     ) -> WriteStep {
-        let step = attempt(request, stamp: stamp, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor, makeStamp: makeStamp)
-        if case .done = step, pending.chunk | pending.entry | pending.pieces != 0 {
+        let step = attempt(request, stamp: stamp, &pending, strategy: strategy, makeStamp: makeStamp)
+        if case .done = step, !pending.isEmpty {
             release(&pending)
         }
         return step
@@ -35,8 +35,7 @@ extension Shard {
         _ request: WriteRequest,
         stamp: Stamp?,
         _ pending: inout PendingWrite,
-        mayWait: Bool,
-        mayChooseDonor: Bool,
+        strategy: RoomStrategy,
         makeStamp: (Stamp) -> Stamp?
     ) -> WriteStep {
         guard slots.isStored(request.id.slot.index) else {
@@ -45,53 +44,73 @@ extension Shard {
         slots.prefetchWatermark(request.id.bucket)  // A new key needs the watermark. Load it while the index is searched.
         now = request.now
         if wheel.isBehind(request.now) {
-            _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: 64)
+            _ = expire(now: request.now, dropsMax: Self.expiriesPerWrite, scanMax: Self.expiryScansPerWrite)
         }
-        var found = findUncleared(request)
-        if let stamp, let rejected = rejection(request, stamp, found, isNewStamp: false) {
+
+        var existing = findUncleared(request)
+        if let stamp, let rejected = rejection(request, stamp: stamp, existing: existing, isNewStamp: false) {
             return .done(rejected, stamp)
         }
 
-        let isTooLarge =
-            request.key.count > WriteRequest.keyBytesMax || request.contentBytes > shared.budget.pointee.valueBytesMax
-            || !makeQuotaRoom(request, sparing: found)
         var hasRoom = false
-        if !isTooLarge, !isExpiredForAnyStamp(request) {
-            switch makeRoom(request, &found, &pending, mayWait: mayWait, mayChooseDonor: mayChooseDonor) {
-            case .ready, .progress:
+        var isStorable = isWithinSizeLimits(request)
+        if isStorable {
+            isStorable = makeQuotaRoom(request, sparing: existing)
+        }
+        if isStorable, !request.isExpiredForAnyStamp {
+            switch makeRoom(request, &existing, &pending, strategy: strategy) {
+            case .ready:
                 hasRoom = true
-            case .none:
+            case .noRoom:
                 break
-            case .step(let step):
+            case .interrupted(let step):
                 return step
             }
         }
 
-        guard let writeStamp = stamp ?? makeStamp(stampToExceed(request, found)) else {
+        let chosenStamp = stamp ?? makeStamp(stampToExceed(request, existing: existing))
+        guard let writeStamp = chosenStamp else {
             return .done(.aborted, .zero)
         }
-        if stamp == nil, let rejected = rejection(request, writeStamp, found, isNewStamp: true) {
+        if stamp == nil, let rejected = rejection(request, stamp: writeStamp, existing: existing, isNewStamp: true) {
             return .done(rejected, writeStamp)
         }
+        return commit(request, stamp: writeStamp, existing: existing, hasRoom: hasRoom, &pending)
+    }
+
+    /// Completes a write whose stamp has been accepted, by either storing or discarding it.
+    private mutating func commit(
+        _ request: WriteRequest,
+        stamp writeStamp: Stamp,
+        existing: UInt32,
+        hasRoom: Bool,
+        _ pending: inout PendingWrite
+    ) -> WriteStep {
         // In a versioned cache, a tombstone without a source version would be useless, because any versioned write could replace it. So
         // drop the entry and raise the eviction watermark instead. The watermark rejects writes with older stamps.
-        if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(request.id.cache.value) {
-            lastInvalidation[request.id.cache.value] = max(lastInvalidation[request.id.cache.value] ?? .zero, writeStamp)
-            return discard(request, writeStamp, found, .removed)
+        let cache = request.id.cache.value
+        if request.isTombstone, request.value.isEmpty, shared.caches.pointee.isVersioned(cache) {
+            lastInvalidation[cache] = max(lastInvalidation[cache] ?? .zero, writeStamp)
+            return discard(request, stamp: writeStamp, existing: existing, cause: .removed)
         }
         if !request.tags.isEmpty, mustDiscardForRemovedTag(request, writeStamp) {
             // One of the value's tags has already been removed. Act as if the value had been stored just before that tag removal.
-            _ = discard(request, writeStamp.successor, found, .tagged)
+            _ = discard(request, stamp: writeStamp.successor, existing: existing, cause: .tagged)
             return .done(request.isExplicit ? .stored : .discarded, writeStamp)
         }
         let lifetime = request.expiry(writeStamp)
-        guard hasRoom, !isExpired(lifetime) else {
-            let cause: RemovalCause = isExpired(lifetime) ? .expired : .notStored
-            return discard(request, writeStamp, found, request.isTombstone ? .removed : cause)
+        guard hasRoom, !lifetime.isExpired else {
+            let cause: RemovalCause = lifetime.isExpired ? .expired : .notStored
+            return discard(request, stamp: writeStamp, existing: existing, cause: request.isTombstone ? .removed : cause)
         }
-        store(request, writeStamp, lifetime, found, &pending)
+
+        store(request, stamp: writeStamp, expiry: lifetime.tick, existing: existing, &pending)
         publishAge()
         return .done(.stored, writeStamp)
+    }
+
+    private func isWithinSizeLimits(_ request: WriteRequest) -> Bool {
+        request.key.count <= WriteRequest.keyBytesMax && request.contentBytes <= shared.budget.pointee.valueBytesMax
     }
 
     // MARK: Stamp checks
@@ -105,13 +124,13 @@ extension Shard {
         return 0
     }
 
-    private func stampToExceed(_ request: WriteRequest, _ found: UInt32) -> Stamp {
-        found == 0 ? watermark(request.id) : entries[found].stamp
+    private func stampToExceed(_ request: WriteRequest, existing: UInt32) -> Stamp {
+        existing == 0 ? watermark(request.id) : entries[existing].stamp
     }
 
     /// Returns the reason for rejecting a write, or `nil` if its source version and stamp allow it to proceed.
-    private mutating func rejection(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> WriteResult? {
-        switch compareVersions(request, stamp, found, isNewStamp: isNewStamp) {
+    private mutating func rejection(_ request: WriteRequest, stamp: Stamp, existing: UInt32, isNewStamp: Bool) -> WriteResult? {
+        switch compareVersions(request, stamp: stamp, existing: existing, isNewStamp: isNewStamp) {
         case .older:
             return .superseded
         case .newer:
@@ -119,40 +138,21 @@ extension Shard {
         case nil:
             break
         }
-        let latest = stampToExceed(request, found)
+        let latest = stampToExceed(request, existing: existing)
         if stamp > latest {
             return nil
         }
-        if found != 0 {
+        if existing != 0 {
             return stamp == latest ? .stored : .superseded
         }
         recordRejection(of: request)
         return .discarded
     }
 
-    private func isExpired(_ lifetime: WriteRequest.Expiry) -> Bool {
-        if case .expired = lifetime {
-            true
-        } else {
-            false
-        }
-    }
-
-    private func isExpiredForAnyStamp(_ request: WriteRequest) -> Bool {
-        switch request.content {
-        case .value(_, let ttl, _):
-            ttl.map { $0 <= .zero && request.staleWindow == 0 } ?? false
-        case .absence(let ttl):
-            ttl <= .zero
-        case .tombstone:
-            isExpired(request.expiry(.zero))
-        }
-    }
-
     /// Handles a write that cannot be stored. It acts as if the write had been stored and evicted, so the key's old value is removed too.
-    private mutating func discard(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, _ cause: RemovalCause) -> WriteStep {
-        if found != 0 {
-            drop(found, .discarded(cause))
+    private mutating func discard(_ request: WriteRequest, stamp: Stamp, existing: UInt32, cause: RemovalCause) -> WriteStep {
+        if existing != 0 {
+            drop(existing, .discarded(cause))
         }
         if case .value = request.content {
             counts.droppedValues.increment(cause)
@@ -165,85 +165,86 @@ extension Shard {
 
     // MARK: Storing
 
+    /// What a write still needs to know about the entry that it overwrites.
+    private struct OverwrittenEntry {
+        var chunk: UInt32
+        var isChain: Bool
+        /// This is set if a value replaces a value, which keeps its place in the eviction order.
+        var position: EvictionPosition?
+    }
+
+    private struct EvictionPosition {
+        var policyBits: UInt8
+        var era: UInt8
+        var cost: Int
+    }
+
     /// Writes the entry into the pending memory and publishes it. The index must have room for it.
     @inline(__always)
-    private mutating func store(
-        _ request: WriteRequest,
-        _ stamp: Stamp,
-        _ lifetime: WriteRequest.Expiry,
-        _ found: UInt32,
-        _ pending: inout PendingWrite
-    ) {
+    private mutating func store(_ request: WriteRequest, stamp: Stamp, expiry: Tick?, existing: UInt32, _ pending: inout PendingWrite) {
         fill(pending, request)
-        let handle = found == 0 ? pending.entry : found
+        let isNew = existing == 0
+        let handle = isNew ? pending.entry : existing
         let entry = entries[handle]
-        var old = UInt32(0)
-        var wasChain = false
-        var replaced: (state: EntryRef.State, era: UInt8, cost: Int)? = nil  // This is set if the entry keeps its eviction position.
-        if found != 0 {
-            account(entry, sign: -1)
-            let state = entry.state
-            old = entry.chunk
-            wasChain = state.isChain
-            if state.expires {
-                wheel.remove(handle, entries)
-            }
-            recordOverwrite(of: entry, by: request)
-            if state.isTombstone {
-                tombstones.remove(handle, entries)
-            } else if request.isTombstone {
-                order.removed(handle, entries)
-            } else {
-                replaced = (state, entry.era, charge(entry))
-            }
-        }
-        var expiry: Tick? = nil
-        if case .until(let tick) = lifetime {
-            expiry = tick
-        }
+        let overwritten = isNew ? nil : detach(handle, for: request)
+        let position = overwritten?.position
+
         let state = EntryRef.State(
             isTombstone: request.isTombstone,
             isChain: request.layout.isChain,
             expires: expiry != nil,
-            policy: replaced?.state.bits ?? 0
+            policy: position?.policyBits ?? 0
         )
+        let status = EntryRef.Status(cache: request.id.cache.value, state: state, era: position?.era ?? 0)
         let hash = request.hash
         let chunk = pending.chunk
-        let isNew = found == 0
         seqLock.write {
-            entry.publish(
-                hash: hash,
-                chunk: chunk,
-                length: request.length,
-                expiry: expiry?.value ?? 0,
-                stamp: stamp,
-                cache: request.id.cache.value,
-                state: state,
-                era: replaced?.era ?? 0
-            )
+            entry.publish(hash: hash, chunk: chunk, length: request.length, expiry: expiry?.value ?? 0, stamp: stamp, status: status)
             if isNew {
                 let isInserted = index.insert(hash, handle)
                 assert(isInserted)
             }
         }
-        pending.chunk = 0
-        pending.pieces = 0
-        pending.pieceCount = 0
-        if isNew {
-            pending.entry = 0
-        }
-        if old != 0 {
-            freeChunks(old, isChain: wasChain)
+
+        // The entry owns the pending memory now. An overwrite leaves the header that an earlier attempt may have allocated.
+        pending = PendingWrite(entry: isNew ? 0 : pending.entry)
+        if let overwritten {
+            freeChunks(overwritten.chunk, isChain: overwritten.isChain)
         }
         account(entry, sign: 1)
-        recordSample(of: request, entry, expiry)
+        recordSample(of: request, entry, expiry: expiry)
         if let expiry {
             wheel.insert(handle, expiry: expiry, entries)
         }
+        addToEvictionOrder(handle, for: request, replacing: position)
+    }
+
+    /// Takes an entry that is about to be overwritten out of the counters and lists. It stays in the index.
+    private mutating func detach(_ handle: UInt32, for request: WriteRequest) -> OverwrittenEntry {
+        let entry = entries[handle]
+        account(entry, sign: -1)
+        let state = entry.state
+        var overwritten = OverwrittenEntry(chunk: entry.chunk, isChain: state.isChain)
+        if state.expires {
+            wheel.remove(handle, entries)
+        }
+        recordOverwrite(of: entry, by: request)
+
+        if state.isTombstone {
+            tombstones.remove(handle, entries)
+        } else if request.isTombstone {
+            order.removed(handle, entries)
+        } else {
+            overwritten.position = EvictionPosition(policyBits: state.bits, era: entry.era, cost: charge(entry))
+        }
+        return overwritten
+    }
+
+    private mutating func addToEvictionOrder(_ handle: UInt32, for request: WriteRequest, replacing position: EvictionPosition?) {
         if request.isTombstone {
             tombstones.pushFront(handle, entries)
-        } else if let replaced {
-            order.replaced(handle, costBefore: replaced.cost, explicit: request.isExplicit, entries)
+        } else if let position {
+            order.replaced(handle, costBefore: position.cost, explicit: request.isExplicit, entries)
         } else {
             order.inserted(handle, explicit: request.isExplicit, count: counts.entries, now: request.now, entries)
             if order.isResizeDue {

@@ -2,7 +2,7 @@ internal import PeerCacheCore
 internal import Synchronization
 
 /// Stores the entries of a range of slots. Writers hold the shard's lock in ``ByteStore/lockedShards``. Lock-free readers validate their
-/// reads with ``seqLock`` (`ByteStore+Read.swift`).
+/// reads with ``seqLock`` (see ``StoreReader``).
 ///
 /// Shards cannot deadlock. A shard never calls another shard, and the locks in `StoreShared` are always taken after the shard's lock.
 struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only under its lock, or atomically.
@@ -18,6 +18,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     var wheel: TimerWheel
     var slots: SlotTable
     var transferWatermarks = TransferWatermarks()
+    /// The eviction watermarks of the caches that have their own.
     var watermarks = CacheWatermarks()
     /// For each versioned cache, the stamp of the latest removal that had no source version. The dictionary is never iterated.
     var lastInvalidation: [UInt16: Stamp] = [:]
@@ -37,22 +38,29 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Returns the handle of a key's entry, or 0. The entry may be a tombstone, expired or cleared. This compares at most 36 entries.
     @inline(__always)
     func find(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> UInt32 {
-        let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
+        let hash = id.storedHash
         return index.find(hash) { handle in
             let entry = entries[handle]
             return entry.hash == hash && entry.cache == id.cache.value && KeyBytes.areEqual(self.key(entry), key)
         }
     }
 
+    /// Returns whether an entry's cache was cleared, or one of its tags was removed, after the entry was written.
     @inline(__always)
     func isCleared(_ entry: EntryRef) -> Bool {
-        shared.caches.pointee.isCleared(entry.cache, clock: entry.clock, origin: entry.origin) || entry.tagCount > 0 && hasRemovedTag(entry)
+        if shared.caches.pointee.isCleared(entry.cache, clock: entry.clock, origin: entry.origin) {
+            return true
+        }
+        return isRemovedByTag(entry)
     }
 
     /// Returns whether an entry is a value that has neither expired nor been cleared.
     @inline(__always)
     func isReadable(_ entry: EntryRef, now: Tick) -> Bool {
-        !entry.state.isTombstone && !entry.isAbsence && !entry.isExpired(at: now) && !isCleared(entry)
+        if entry.state.isTombstone || entry.isAbsence {
+            return false
+        }
+        return !entry.isExpired(at: now) && !isCleared(entry)
     }
 
     /// Returns a key's entry and records a hit, if the entry is a readable value. Returns `nil` for any other entry, such as a tombstone.
@@ -69,37 +77,44 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Returns the key's entry, if any. An entry counts as missing if its cache was cleared or one of its tags was removed.
     func storedEntry(_ id: KeyID, _ key: UnsafeRawBufferPointer) -> EntryRef? {
         let handle = find(id, key)
-        return handle == 0 || isCleared(entries[handle]) ? nil : entries[handle]
+        guard handle != 0, !isCleared(entries[handle]) else { return nil }
+        return entries[handle]
     }
 
     /// Returns the stamp that a write must exceed if the key has no entry.
     func watermark(_ id: KeyID) -> Stamp {
-        max(transferWatermarks.watermark(id) ?? evictionWatermark(id), shared.caches.pointee.watermark(id.cache.value))
+        let keyWatermark = transferWatermarks.watermark(id) ?? evictionWatermark(id)
+        let clearWatermark = shared.caches.pointee.watermark(id.cache.value)
+        return max(keyWatermark, clearWatermark)
     }
 
     /// Returns the eviction watermark that normally applies to a key. During a transfer, ``transferWatermarks`` applies instead.
     func evictionWatermark(_ id: KeyID) -> Stamp {
         let bucketWatermark = slots.watermark(id.bucket)
-        return min(bucketWatermark, watermarks[id.cache.value] ?? bucketWatermark)
+        guard let cacheWatermark = watermarks[id.cache.value] else { return bucketWatermark }
+        return min(bucketWatermark, cacheWatermark)
     }
 
     /// Raises all watermarks that cover a dropped entry. `hash` is the upper half of the key's hash.
     mutating func raiseWatermark(hash: UInt32, to stamp: Stamp, of cache: UInt16) {
-        slots.raiseWatermark(BucketIndex(hash: UInt64(hash) << 32), to: stamp)
+        slots.raiseWatermark(StoredHash.bucket(of: hash), to: stamp)
         watermarks.raise(cache, to: stamp)
         transferWatermarks.raise(hash: hash, of: cache, to: stamp)
     }
 
     // MARK: Removing entries
 
-    /// Why an entry is dropped. `due` means that the entry has expired and was already removed from the timer wheel.
+    /// Why an entry is dropped.
     enum DropReason: Equatable {
         case evicted
         case expired
+        /// The entry has expired, and was already removed from the timer wheel.
         case due
+        /// The entry is a tombstone, and tombstones exceed their share of the limit.
         case collected
         case cleared
         case outdated
+        /// The store no longer holds the entry's slot.
         case released
         /// A write replaced the entry, but was not stored itself.
         case discarded(RemovalCause)
@@ -111,7 +126,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
         let entry = entries[handle]
         // If one of the value's tags was removed, ``latestKnownStamp(_:_:)`` already reports the next stamp after the value's own. Raise
         // the watermark to that stamp, so that dropping the entry does not lower the key's latest known stamp.
-        let droppedStamp = entry.tagCount > 0 && hasRemovedTag(entry) ? entry.stamp.successor : entry.stamp
+        let droppedStamp = isRemovedByTag(entry) ? entry.stamp.successor : entry.stamp
         raiseWatermark(hash: entry.hash, to: droppedStamp, of: entry.cache)
         switch reason {
         case .evicted:
@@ -184,7 +199,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
 
     /// Removes the matching caches' entries from a slot without raising any watermarks.
     mutating func discardEntries(_ slot: Int, keepsTombstones: Bool = false, where shouldRemove: (UInt16) -> Bool) {
-        var cursor: UInt32? = UInt32(slot) << 18
+        var cursor: UInt32? = StoredHash.first(inSlot: slot)
         while let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { handles in
                 for handle in handles where shouldRemove(entries[handle].cache) {
@@ -202,7 +217,7 @@ struct Shard: ~Copyable, @unchecked Sendable {  // Its memory is accessed only u
     /// Returns whether a slot has no entries and no watermarks. The search stops at the first index block that has an entry of the slot.
     func isEmpty(_ slot: Int) -> Bool {
         guard slots.hasNoWatermark(slot) else { return false }
-        var cursor: UInt32? = UInt32(slot) << 18
+        var cursor: UInt32? = StoredHash.first(inSlot: slot)
         var isEmpty = true
         while isEmpty, let start = cursor {
             cursor = index.withHandles(ofSlot: slot, from: start) { isEmpty = $0.isEmpty }

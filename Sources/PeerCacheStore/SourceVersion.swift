@@ -8,7 +8,8 @@ package enum SourceVersion {
 
     /// Returns the version at the start of `content`, or `nil` if the content is too short.
     package static func read(_ content: UnsafeRawBufferPointer) -> UInt64? {
-        content.count < bytes ? nil : UInt64(bigEndian: content.loadUnaligned(as: UInt64.self))
+        guard content.count >= bytes else { return nil }
+        return UInt64(bigEndian: content.loadUnaligned(as: UInt64.self))
     }
 }
 
@@ -24,12 +25,16 @@ extension ByteStore {
 
     /// Like ``entryInfo(_:_:)``, but also reads the entry's source version.
     package func entryInfoWithVersion(_ id: KeyID, _ key: RawSpan) -> EntryInfo? {
-        withShard(of: id, key) { shard, key in shard.storedEntry(id, key).map { shard.infoWithVersion($0) } }
+        withShard(of: id, key) { shard, key in
+            guard let entry = shard.storedEntry(id, key) else { return nil }
+            return shard.infoWithVersion(entry)
+        }
     }
 
     /// Returns the source version of content that another peer sent, or 0 if the cache is not versioned.
     package func sourceVersion(_ content: UnsafeRawBufferPointer, _ cache: CacheIndex) -> UInt64 {
-        isVersioned(cache) ? SourceVersion.read(content) ?? 0 : 0
+        guard isVersioned(cache) else { return 0 }
+        return SourceVersion.read(content) ?? 0
     }
 
     /// Returns whether another replica's entry would replace the local one. Returns `false` if the store does not hold the slot.
@@ -38,7 +43,10 @@ extension ByteStore {
         guard let stored = entryInfoWithVersion(id, key) else {
             return latestKnownStamp(id, key) < stamp
         }
-        return version != stored.sourceVersion ? version > stored.sourceVersion : stamp > stored.stamp
+        if version != stored.sourceVersion {
+            return version > stored.sourceVersion
+        }
+        return stamp > stored.stamp
     }
 }
 
@@ -66,23 +74,27 @@ extension Shard {
     /// The lower version loses, even if it has the newer stamp. But once the winner is evicted, the store can only compare stamps. It would
     /// then accept the loser if the loser arrived again. To prevent that, this method raises the eviction watermark above both stamps.
     /// - Parameter isNewStamp: Whether the stamp was just created, which means that no other peer has this write.
-    mutating func compareVersions(_ request: WriteRequest, _ stamp: Stamp, _ found: UInt32, isNewStamp: Bool) -> VersionComparison? {
+    mutating func compareVersions(_ request: WriteRequest, stamp: Stamp, existing: UInt32, isNewStamp: Bool) -> VersionComparison? {
+        guard existing != 0 else { return nil }
+        let entry = entries[existing]
+        let cache = request.id.cache.value
         // A "not found" result has no version. If it replaced a versioned tombstone, older versions could be stored again.
-        if case .absence = request.content, found != 0, entries[found].state.isTombstone, sourceVersion(entries[found]) > 0 {
+        if case .absence = request.content, entry.state.isTombstone, sourceVersion(entry) > 0 {
             return .older
         }
-        guard found != 0, shared.caches.pointee.isVersioned(request.id.cache.value), let new = SourceVersion.read(request.value)
-        else { return nil }
-        let stored = sourceVersion(entries[found])
-        let storedStamp = entries[found].stamp
-        if new < stored {
+        guard shared.caches.pointee.isVersioned(cache), let newVersion = SourceVersion.read(request.value) else { return nil }
+
+        let storedVersion = sourceVersion(entry)
+        let storedStamp = entry.stamp
+        if newVersion < storedVersion {
             if stamp > storedStamp, !isNewStamp {
-                raiseWatermark(hash: request.hash, to: stamp.successor, of: request.id.cache.value)
+                raiseWatermark(hash: request.hash, to: stamp.successor, of: cache)
             }
             return .older
         }
-        guard new > stored, stamp <= storedStamp, stamp > shared.caches.pointee.watermark(request.id.cache.value) else { return nil }
-        raiseWatermark(hash: request.hash, to: storedStamp.successor, of: request.id.cache.value)
+        guard newVersion > storedVersion, stamp <= storedStamp else { return nil }
+        guard stamp > shared.caches.pointee.watermark(cache) else { return nil }
+        raiseWatermark(hash: request.hash, to: storedStamp.successor, of: cache)
         return .newer
     }
 }

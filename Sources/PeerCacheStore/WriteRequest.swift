@@ -38,15 +38,13 @@ struct WriteRequest {
         if case .absence = content {
             return EntryRef.absence
         }
-        return UInt32(truncatingIfNeeded: contentBytes) | ValueTags.code(forLength: tags.count / ValueTags.tagBytes) &<< 27
+        let tagCode = ValueTags.code(forLength: tags.count / ValueTags.tagBytes)
+        return UInt32(truncatingIfNeeded: contentBytes) | (tagCode &<< EntryRef.tagCodeShift)
     }
 
     var isTombstone: Bool {
-        if case .tombstone = content {
-            true
-        } else {
-            false
-        }
+        guard case .tombstone = content else { return false }
+        return true
     }
 
     var isExplicit: Bool {
@@ -60,7 +58,7 @@ struct WriteRequest {
 
     /// The upper half of the key's hash, which is the only part that the store keeps.
     @inline(__always)
-    var hash: UInt32 { UInt32(truncatingIfNeeded: id.hash &>> 32) }
+    var hash: UInt32 { id.storedHash }
 
     @inline(__always)
     var layout: ChunkLayout { ChunkLayout(keyBytes: key.count, contentBytes: contentBytes) }
@@ -69,18 +67,52 @@ struct WriteRequest {
         case expired
         case never
         case until(Tick)
+
+        /// Converts a result of ``Lifetime/expiry(of:ttl:staleWindow:now:)``, in which `nil` means that the entry has expired.
+        init(_ tick: Tick?) {
+            if let tick {
+                self = .until(tick)
+            } else {
+                self = .expired
+            }
+        }
+
+        var isExpired: Bool {
+            guard case .expired = self else { return false }
+            return true
+        }
+
+        var tick: Tick? {
+            guard case .until(let tick) = self else { return nil }
+            return tick
+        }
     }
 
+    /// Returns when the entry expires if it is written with this stamp.
     func expiry(_ stamp: Stamp) -> Expiry {
         switch content {
         case .value(_, nil, _):
             .never
         case .value(_, let ttl?, _):
-            Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now).map { .until($0) } ?? .expired
+            Expiry(Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: staleWindow, now: now))
         case .absence(let ttl):
-            Lifetime.expiry(of: stamp, ttl: ttl, now: now).map { .until($0) } ?? .expired
+            Expiry(Lifetime.expiry(of: stamp, ttl: ttl, now: now))
         case .tombstone(_, let keepUntil):
             now.isAtOrAfter(keepUntil) ? .expired : .until(keepUntil)
+        }
+    }
+
+    /// Whether the entry would expire immediately, whatever its stamp. No memory needs to be allocated for such a write.
+    var isExpiredForAnyStamp: Bool {
+        switch content {
+        case .value(_, nil, _):
+            false
+        case .value(_, let ttl?, _):
+            ttl <= .zero && staleWindow == 0
+        case .absence(let ttl):
+            ttl <= .zero
+        case .tombstone(_, let keepUntil):
+            now.isAtOrAfter(keepUntil)
         }
     }
 }
@@ -94,6 +126,18 @@ struct PendingWrite: Sendable {
     /// The head of the chain of further pieces, which are allocated from last to first.
     var pieces: UInt32 = 0
     var pieceCount = 0
+
+    var isEmpty: Bool { entry == 0 && chunk == 0 && pieces == 0 }
+}
+
+/// Where an attempt to write looks for memory if the store is full. A write moves down this list as its attempts fail.
+enum RoomStrategy: Sendable {
+    /// Evict from another shard if that shard has much older values.
+    case preferDonor
+    /// Evict from the key's own shard, and turn to other shards only if it has nothing left.
+    case preferOwnShard
+    /// Other shards cannot free any more memory, so discard the write if it does not fit.
+    case lastAttempt
 }
 
 /// The outcome of one attempt to write to a shard.

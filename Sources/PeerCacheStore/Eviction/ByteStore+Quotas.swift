@@ -1,6 +1,7 @@
 internal import PeerCacheCore
 internal import Synchronization
 
+/// Limits the memory that a single cache may use.
 extension ByteStore {
     package static let quotaMin = 1 << 20
 
@@ -18,28 +19,53 @@ extension ByteStore {
             let keepsOwnSet = isProtected(cache)
             let charge = keepsOwnSet ? 0 : shardCount * EvictionOrder.setCharge
             let hasQuota = quotas.contains(cache.value)
-            if bytes != nil, !hasQuota {
-                guard quotas.count < EvictionOrder.quotasMax else {
-                    throw .tooManyQuotas(max: EvictionOrder.quotasMax)
+            if let bytes {
+                if !hasQuota {
+                    guard quotas.count < EvictionOrder.quotasMax else {
+                        throw .tooManyQuotas(max: EvictionOrder.quotasMax)
+                    }
+                    try reserveFixed(charge)
+                    quotas.append(cache.value)
+                    if !keepsOwnSet {
+                        addEvictionSets(for: cache.value)
+                    }
                 }
-                while !shared.budget.pointee.reserve(charge) {
-                    try makeRoom(forFixed: charge)
+                cacheState.pointee.quota.store(max(Self.quotaMin, bytes), ordering: .relaxed)
+            } else {
+                if hasQuota, !keepsOwnSet {
+                    removeEvictionSets(of: cache.value)
                 }
-                quotas.append(cache.value)
-            }
-            if (bytes != nil) != hasQuota, !keepsOwnSet {
-                for number in 0..<shardCount {
-                    lockedShards[number].withLock { $0.setHasQuota(bytes != nil, cache.value) }
+                cacheState.pointee.quota.store(0, ordering: .relaxed)
+                if hasQuota {
+                    quotas.removeAll { $0 == cache.value }
+                    shared.budget.pointee.release(charge)
                 }
-            }
-            cacheState.pointee.quota.store(bytes.map { max(Self.quotaMin, $0) } ?? 0, ordering: .relaxed)
-            if bytes == nil, hasQuota {
-                quotas.removeAll { $0 == cache.value }
-                shared.budget.pointee.release(charge)
             }
         }
         evictEvenly(cache.value)
         enforceQuota(cache.value, from: 0)
+    }
+
+    /// Moves a cache's values into eviction lists of their own, in every shard.
+    private func addEvictionSets(for cache: UInt16) {
+        for number in 0..<shardCount {
+            lockedShards[number].withLock { shard in
+                guard !shard.order.hasSet(of: cache) else { return }
+                shard.order.addSet(for: cache, shard.entries)
+                shard.publishAge()
+            }
+        }
+    }
+
+    /// Moves a cache's values back into the shared eviction lists, in every shard.
+    private func removeEvictionSets(of cache: UInt16) {
+        for number in 0..<shardCount {
+            lockedShards[number].withLock { shard in
+                guard shard.order.hasSet(of: cache) else { return }
+                shard.order.removeSet(of: cache, BudgetedMemory(shared), shard.entries)
+                shard.publishAge()
+            }
+        }
     }
 
     /// Evicts the bytes by which a cache exceeds its quota. Each shard evicts in proportion to how much of the cache it holds.
@@ -48,10 +74,12 @@ extension ByteStore {
         guard let excess = excess(cache), totalBytes > 0 else { return }
         for number in 0..<shardCount {
             let shardBytes = shared.caches.pointee.counts(cache, shard: number)?.pointee.currentValueBytes ?? 0
-            var bytesToFree = Int(Double(excess) * (Double(shardBytes) / Double(totalBytes)))
+            let fraction = Double(shardBytes) / Double(totalBytes)
+            var bytesToFree = Int(Double(excess) * fraction)
             while bytesToFree > 0 {
                 let freed = lockedShards[number].withLock { $0.evict(cache, bytes: bytesToFree) }
-                bytesToFree = freed == 0 ? 0 : bytesToFree - freed
+                guard freed > 0 else { break }
+                bytesToFree -= freed
             }
         }
     }
@@ -60,15 +88,15 @@ extension ByteStore {
     func enforceQuota(_ cache: UInt16, from first: Int) {
         for step in 0..<shardCount {
             while let excess = excess(cache) {
-                if lockedShards[(first + step) & (shardCount - 1)].withLock({ $0.evict(cache, bytes: excess) }) == 0 {
-                    break
-                }
+                let freed = shard(atCursor: first + step).pointee.withLock { $0.evict(cache, bytes: excess) }
+                guard freed > 0 else { break }
             }
         }
     }
 
+    /// Returns the bytes by which a cache exceeds its quota, or `nil` if it does not.
     private func excess(_ cache: UInt16) -> Int? {
-        guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0 else { return nil }
+        guard let quota = shared.caches.pointee.quota(cache) else { return nil }
         let excess = shared.caches.pointee.valueBytes(cache) - quota
         return excess > 0 ? excess : nil
     }
@@ -76,17 +104,17 @@ extension ByteStore {
 
 extension Shard {
     /// Evicts the cache's values from this shard until the new value fits the quota. Returns `false` if that value alone exceeds the quota.
-    mutating func makeQuotaRoom(_ request: WriteRequest, sparing found: UInt32) -> Bool {
+    mutating func makeQuotaRoom(_ request: WriteRequest, sparing existing: UInt32) -> Bool {
         let cache = request.id.cache.value
-        guard let quota = shared.caches.pointee.state(cache)?.pointee.quota.load(ordering: .relaxed), quota > 0, !request.isTombstone else {
-            return true
-        }
+        guard let quota = shared.caches.pointee.quota(cache), !request.isTombstone else { return true }
         let incoming = EntryRef.headerCharge + request.layout.charge
         guard incoming <= quota else { return false }
-        let replaced = found != 0 && !entries[found].state.isTombstone ? charge(entries[found]) : 0
+
+        let replacesValue = existing != 0 && !entries[existing].state.isTombstone
+        let replaced = replacesValue ? charge(entries[existing]) : 0
         let excess = shared.caches.pointee.valueBytes(cache) + incoming - replaced - quota
         if excess > 0 {
-            _ = evict(cache, bytes: excess, incoming: incoming, sparing: found)
+            _ = evict(cache, bytes: excess, incoming: incoming, sparing: existing)
         }
         return true
     }
@@ -104,16 +132,5 @@ extension Shard {
         }
         publishAge()
         return freed
-    }
-
-    /// Moves a cache's values into eviction lists of their own, or back into the shared lists. This is idempotent and takes O(entries).
-    mutating func setHasQuota(_ hasQuota: Bool, _ cache: UInt16) {
-        guard order.hasSet(of: cache) != hasQuota else { return }
-        if hasQuota {
-            order.addSet(for: cache, entries)
-        } else {
-            order.removeSet(of: cache, BudgetedMemory(shared), entries)
-        }
-        publishAge()
     }
 }

@@ -6,12 +6,14 @@ internal import PeerCacheCore
 /// own set. If any cache is marked as reloadable, the non-reloadable caches move to a separate shared set, so that their values can be
 /// evicted last. See `protocol.md, "Isolation of caches"`.
 struct EvictionOrder: ~Copyable {
-    /// The size of ``eraStartTimes``, which holds one start time for each of the ``EraClock``'s 256 eras.
-    private static let eraBytes = 256 * MemoryLayout<UInt32>.stride
+    /// The size of ``eraStartTimes``, which holds one start time for each era of the ``EraClock``.
+    private static let eraBytes = EraClock.eraCount * MemoryLayout<UInt32>.stride
     /// The size of the fixed memory, which holds ``eraStartTimes`` and then the reserve line of ``removalCauses``.
     static let tableBytes = eraBytes + LineTable.lineBytes
     /// The maximum number of caches that can have a quota at the same time.
     static let quotasMax = 64
+    /// The search for the set with the oldest value is repeated after this many calls.
+    private static let callsPerRefresh = 64
 
     private let kind: PolicyKind
     private let isExactLRU: Bool
@@ -36,6 +38,7 @@ struct EvictionOrder: ~Copyable {
     /// Whether the last attempt to grow a frequency sketch or the table of removal causes failed for lack of memory.
     private var didResizeFail = false
     private let hitFilter: HitFilter
+    /// The tick at which each era began.
     private let eraStartTimes: UnsafeMutablePointer<UInt32>
 
     /// - Parameters:
@@ -48,7 +51,7 @@ struct EvictionOrder: ~Copyable {
         self.hitFilter = hitFilter
         sets = .allocate(capacity: 1)
         sets.initialize(to: EvictionPolicy(kind, entriesExpected: entriesExpected, movesOnEveryHit: isExactLRU))
-        eraStartTimes = table.bindMemory(to: UInt32.self, capacity: 256)
+        eraStartTimes = table.bindMemory(to: UInt32.self, capacity: EraClock.eraCount)
         removalCauses = RemovalCauseTable(reserveLine: table + Self.eraBytes)
         switch kind {
         case .lru:
@@ -76,7 +79,8 @@ struct EvictionOrder: ~Copyable {
     @inline(__always)
     mutating func inserted(_ handle: UInt32, explicit: Bool, count: Int, now: Tick, _ entries: EntryMemory) {
         removalCauses.reserveCapacity(entries: count)
-        if clock.inserted(entries: count) {
+        let isNewEra = clock.inserted(entries: count)
+        if isNewEra {
             eraStartTimes[Int(clock.era)] = now.value
             if kind == .lru, !isExactLRU {
                 hitFilter.set(clock.era)
@@ -109,9 +113,10 @@ struct EvictionOrder: ~Copyable {
     /// - Parameter incoming: The cost of the value that needs the room, or 0 if the memory is needed elsewhere.
     @inline(__always)
     mutating func victim(incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
-        setCaches.isEmpty
-            ? sets.pointee.victim(incoming: incoming, sparing: spared, era: clock.era, entries)
-            : victimOfSets(incoming: incoming, sparing: spared, entries)
+        if setCaches.isEmpty {
+            return sets.pointee.victim(incoming: incoming, sparing: spared, era: clock.era, entries)
+        }
+        return victimOfSets(incoming: incoming, sparing: spared, entries)
     }
 
     /// Chooses a victim from the set that has the least recently used value. A quota does not reserve memory for its cache, so the victim
@@ -131,19 +136,45 @@ struct EvictionOrder: ~Copyable {
 
     /// Returns a cache's next value to evict. Returns 0 if the cache has no quota, or if it holds no value other than `spared`.
     mutating func victim(of cache: UInt16, incoming: Int, sparing spared: UInt32, _ entries: EntryMemory) -> UInt32 {
-        guard let owner = setCaches.firstIndex(of: cache) else { return 0 }
-        return sets[owner + 1].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
+        guard let position = ownPosition(of: cache) else { return 0 }
+        return sets[position].victim(incoming: incoming, sparing: spared, era: clock.era, entries)
     }
 
     /// Returns the position of the set to evict from, which is the set with the least recently used value. Non-reloadable sets are skipped
     /// while ``evictsReloadableFirst`` is set. The result is cached for 64 calls. It is `nil` if all sets are empty or protected.
     private mutating func oldestSet(_ entries: EntryMemory) -> Int? {
         callsUntilRefresh -= 1
-        if callsUntilRefresh > 0, oldestPosition < setCount, sets[oldestPosition].oldest != 0, !isProtected(set: oldestPosition) {
+        if callsUntilRefresh > 0, hasEvictableValue(set: oldestPosition) {
             return oldestPosition
         }
-        callsUntilRefresh = 64
+        callsUntilRefresh = Self.callsPerRefresh
         let usage = shareUsage()
+        evictsReloadableFirst = isMostlyReloadable(usage: usage)
+
+        var oldestTime: Tick?
+        for position in 0..<setCount {
+            let handle = sets[position].oldest
+            guard handle != 0, !isProtected(set: position, usage: usage) else { continue }
+            if evictsReloadableFirst, !isReloadable(set: position) {
+                continue
+            }
+            let lastUse = Tick(eraStartTimes[Int(entries.era(handle))])
+            if let oldestTime, oldestTime.distance(to: lastUse) >= 0 {
+                continue
+            }
+            oldestPosition = position
+            oldestTime = lastUse
+        }
+        return oldestTime == nil ? nil : oldestPosition
+    }
+
+    private func hasEvictableValue(set position: Int) -> Bool {
+        guard position < setCount, sets[position].oldest != 0 else { return false }
+        return !isProtected(set: position)
+    }
+
+    /// Returns whether reloadable values take at least half of the memory of the unprotected sets.
+    private func isMostlyReloadable(usage: ProtectedShare.Usage) -> Bool {
         var reloadableCost = 0
         var otherCost = 0
         for position in 0..<setCount where !isProtected(set: position, usage: usage) {
@@ -153,18 +184,7 @@ struct EvictionOrder: ~Copyable {
                 otherCost += sets[position].cost
             }
         }
-        evictsReloadableFirst = reloadableCost > 0 && otherCost <= reloadableCost
-        var oldest: UInt32? = nil
-        for position in 0..<setCount where sets[position].oldest != 0 && (!evictsReloadableFirst || isReloadable(set: position)) {
-            guard !isProtected(set: position, usage: usage) else { continue }
-            let tick = eraStartTimes[Int(entries.era(sets[position].oldest))]
-            if let oldest, Tick(oldest).distance(to: Tick(tick)) >= 0 {
-                continue
-            }
-            oldestPosition = position
-            oldest = tick
-        }
-        return oldest == nil ? nil : oldestPosition
+        return reloadableCost > 0 && otherCost <= reloadableCost
     }
 
     /// Returns roughly when the oldest value was last used, or `nil` if there is no value. With ``PolicyKind/tinyLFU``, hits do not update
@@ -227,11 +247,25 @@ struct EvictionOrder: ~Copyable {
 
     @inline(__always)
     private func position(_ handle: UInt32, _ entries: EntryMemory) -> Int {
-        setCaches.isEmpty ? 0 : setCaches.firstIndex(of: entries[handle].cache).map { $0 + 1 } ?? sharedPosition(of: entries[handle].cache)
+        if setCaches.isEmpty {
+            return 0
+        }
+        let cache = entries[handle].cache
+        return ownPosition(of: cache) ?? sharedPosition(of: cache)
     }
 
+    /// Returns the position of a cache's own set, or `nil` if it has none.
+    private func ownPosition(of cache: UInt16) -> Int? {
+        guard let index = setCaches.firstIndex(of: cache) else { return nil }
+        return index + 1
+    }
+
+    /// Returns the position of the shared set that a cache uses while it has no set of its own.
     private func sharedPosition(of cache: UInt16) -> Int {
-        isReloadable(cache) ? 0 : (setCaches.firstIndex(of: Self.nonReloadable) ?? -1) + 1
+        if isReloadable(cache) {
+            return 0
+        }
+        return ownPosition(of: Self.nonReloadable) ?? 0
     }
 
     /// Gives a cache its own set of lists, and moves the cache's values to that set without changing their order.
@@ -318,7 +352,7 @@ struct EvictionOrder: ~Copyable {
 
     /// Whether a sketch or the table of removal causes needs resizing.
     @inline(__always)
-    var isResizeDue: Bool { removalCauses.isResizeDue || kind != .lru && isSketchResizeDue }
+    var isResizeDue: Bool { removalCauses.isResizeDue || (kind != .lru && isSketchResizeDue) }
 
     private var isSketchResizeDue: Bool {
         for position in 0..<setCount where sets[position].isResizeDue {
@@ -345,9 +379,13 @@ struct EvictionOrder: ~Copyable {
     /// Resizes each table by one step. Returns `false` if memory was refused.
     @discardableResult
     mutating func resize(_ memory: BudgetedMemory) -> Bool {
-        var isGranted = !removalCauses.isResizeDue || removalCauses.resize(memory)
+        var isGranted = true
+        if removalCauses.isResizeDue {
+            isGranted = removalCauses.resize(memory)
+        }
         for position in 0..<setCount where sets[position].isResizeDue {
-            if !sets[position].resize(memory) {
+            let didResize = sets[position].resize(memory)
+            if !didResize {
                 isGranted = false
             }
         }

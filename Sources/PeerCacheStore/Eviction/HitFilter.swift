@@ -22,13 +22,13 @@ struct HitFilter: @unchecked Sendable {  // This is only an address, and the mem
         word.pointee.store(Self.unsaturated, ordering: .relaxed)
     }
 
-    /// Returns whether a hit must be reported. `tail` is the word of the entry's header that holds its state and time of last use.
+    /// Returns whether a hit on an entry with this status must be reported.
     @inline(__always)
-    func shouldRecordHit(_ tail: UInt32) -> Bool {
-        let word = word.pointee.load(ordering: .relaxed)
-        if word < Self.eachHit {
-            return tail &>> 24 != word
+    func shouldRecordHit(_ status: EntryRef.Status) -> Bool {
+        let filter = word.pointee.load(ordering: .relaxed)
+        if filter < Self.eachHit {
+            return UInt32(status.era) != filter
         }
-        return word == Self.eachHit || PolicyState.afterHit(UInt8(truncatingIfNeeded: tail &>> 16)) != nil
+        return filter == Self.eachHit || PolicyState.afterHit(status.state.bits) != nil
     }
 }

@@ -1,16 +1,6 @@
 internal import PeerCacheCore
 internal import Synchronization
 
-/// Estimates how the store's total number of hits would differ with half or double the memory. It covers the store's whole lifetime.
-package struct MissRatioEstimate: Hashable, Sendable {
-    /// The number of hits that would have been misses with half the memory.
-    package var lostByHalf = 0.0
-    /// The number of misses that would have been hits with double the memory.
-    package var gainedByDouble = 0.0
-
-    package init() {}
-}
-
 /// Estimates the store's hit ratio at other memory sizes, for metrics. It uses a fixed-size sample of the keys (Waldspurger et al.,
 /// "Efficient MRC Construction with SHARDS", FAST 2015). It feeds the sample to small simulated caches, called *models* (Waldspurger et
 /// al., "Cache Modeling and Optimization using Miniature Simulations", USENIX ATC 2017).
@@ -29,17 +19,24 @@ struct MissRatioEstimator: ~Copyable {
     private static let sketchBytes = 2048
     private static let sketchBytesPerKey = 24
     private static let keyBytes = SampledKeys.keyBytes + sketchBytesPerKey
+    /// The sample takes at most `limit / limitDivisor` bytes, or 0.5 %, unless that leaves room for fewer than `keysMin` keys.
+    private static let limitDivisor = 200
+    private static let keysMin = 7
+    private static var initialThreshold: UInt32 { .max / initialSamplingInterval }
 
-    /// Returns the number of keys to sample, so that the sample takes at most 0.5 % of the store's limit.
+    /// Returns the number of keys to sample.
     private static func keys(limit: Int) -> Int {
-        min(keysMax, max(7, (limit / 200 - sketchBytes) / keyBytes - 1))
+        let bytesForKeys = limit / limitDivisor - sketchBytes
+        let affordableKeys = bytesForKeys / keyBytes - 1  // Position 0 of the table is unused.
+        return min(keysMax, max(keysMin, affordableKeys))
     }
 
+    /// A key is sampled if the lower half of its hash is below this value.
     private let threshold: Atomic<UInt32>
     private let models: Lock<SampledKeys>
 
     init(limit: Int, policy: PolicyKind) {
-        threshold = Atomic(.max / Self.initialSamplingInterval)
+        threshold = Atomic(Self.initialThreshold)
         models = Lock(
             SampledKeys(
                 countMax: Self.keys(limit: limit),
@@ -90,20 +87,11 @@ struct MissRatioEstimator: ~Copyable {
         models.withLock { models in
             models.capacities = room
             // A write can lower the sampling rate, but cannot raise it. If too few sampled keys are left, start over at the initial rate.
-            if models.isSparse, threshold.load(ordering: .relaxed) < .max / Self.initialSamplingInterval {
+            if models.isSparse, threshold.load(ordering: .relaxed) < Self.initialThreshold {
                 models.retain(below: 0)
-                threshold.store(.max / Self.initialSamplingInterval, ordering: .relaxed)
+                threshold.store(Self.initialThreshold, ordering: .relaxed)
             }
             return models.estimate
         }
     }
-}
-
-/// The bytes that would be available for entries if the memory limit were halved, unchanged or doubled.
-struct ModelCapacities: Sendable {
-    var half: Int
-    var same: Int
-    var double: Int
-
-    subscript(_ model: Int) -> Int { model == 0 ? half : model == 1 ? same : double }
 }

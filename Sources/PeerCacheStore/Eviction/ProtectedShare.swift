@@ -40,9 +40,7 @@ extension ByteStore {
         try quotas.withLock { (quotas) throws(StoreError) in
             guard !isProtected(cache) else { return }
             let charge = quotas.contains(cache.value) ? 0 : shardCount * EvictionOrder.setCharge
-            while !shared.budget.pointee.reserve(charge) {
-                try makeRoom(forFixed: charge)
-            }
+            try reserveFixed(charge)
             updateShardLimits()
             for number in 0..<shardCount {
                 lockedShards[number].withLock { shard in

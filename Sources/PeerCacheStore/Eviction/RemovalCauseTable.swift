@@ -10,8 +10,13 @@ struct RemovalCauseTable: ~Copyable {
 
     // A line has 27 cells of 16 bits and a 16-bit cursor. Two timestamps follow: when the cursor last wrapped around to the first cell, and
     // when the newest cell was written.
+    private static let cursorPosition = 27
     private static let lapStartOffset = 56
     private static let newestOffset = 60
+    private static let cellMask: UInt32 = 0xFFFF
+    private static let causeBits: UInt32 = 3
+    private static let causeMask: UInt32 = 0b111
+    private static let tagBits: UInt32 = 13
 
     private var table = LineTable()
     /// Holds the records while `table` has no lines, because the shard has stored nothing yet or memory was refused.
@@ -35,8 +40,9 @@ struct RemovalCauseTable: ~Copyable {
     mutating func insert(_ hash: UInt32, _ cause: RemovalCause, now: Tick) {
         let line = line(hash)
         let cursor = Self.cursor(line)
-        Self.set(line, cursor, Self.tag(hash) << 3 | UInt32(cause.rawValue))
-        Self.set(line, Self.cellsPerLine, UInt32(truncatingIfNeeded: cursor &+ 1))
+        let record = (Self.tag(hash) << Self.causeBits) | UInt32(cause.rawValue)
+        Self.setCell(line, at: cursor, to: record)
+        Self.setCell(line, at: Self.cursorPosition, to: UInt32(truncatingIfNeeded: cursor &+ 1))
         if cursor == 0 {
             RelaxedAtomics.store32(line + Self.lapStartOffset, now.value)
         }
@@ -55,20 +61,27 @@ struct RemovalCauseTable: ~Copyable {
         let line = line(hash)
         let tag = Self.tag(hash)
         // Do not wrap the cursor to zero here. If the ring's last cell was just written, the code below would mistake it for an old cell.
-        let cursor = min(Self.cellsPerLine, Int(Self.cell(line, Self.cellsPerLine)))
+        let cursor = min(Self.cellsPerLine, Int(Self.cell(line, at: Self.cursorPosition)))
         for age in 1...Self.cellsPerLine {
             let position = cursor >= age ? cursor - age : cursor - age + Self.cellsPerLine
-            let cell = Self.cell(line, position)
-            guard cell >> 3 == tag, let cause = RemovalCause(rawValue: UInt8(cell & 7)) else { continue }
-            let lapStart = Tick(RelaxedAtomics.load32(line + Self.lapStartOffset))
-            // A record that was written before the ring last wrapped has no known time, so report the time of the wrap as an upper bound.
-            guard position < cursor else {
-                return (cause, lapStart)
-            }
-            let span = Int64(max(0, lapStart.distance(to: Tick(RelaxedAtomics.load32(line + Self.newestOffset)))))
-            return (cause, lapStart.later(by: UInt32(span * Int64(position) / Int64(max(1, cursor - 1)))))
+            let record = Self.cell(line, at: position)
+            guard (record >> Self.causeBits) == tag else { continue }
+            guard let cause = RemovalCause(rawValue: UInt8(record & Self.causeMask)) else { continue }
+            return (cause, Self.estimatedTime(line, position: position, cursor: cursor))
         }
         return nil
+    }
+
+    /// Interpolates between the times of the first and the newest record in the ring's current lap.
+    private static func estimatedTime(_ line: UnsafeMutableRawPointer, position: Int, cursor: Int) -> Tick {
+        let lapStart = Tick(RelaxedAtomics.load32(line + lapStartOffset))
+        // A record that was written before the ring last wrapped has no known time, so report the time of the wrap as an upper bound.
+        guard position < cursor else { return lapStart }
+
+        let newest = Tick(RelaxedAtomics.load32(line + newestOffset))
+        let lapTicks = Int64(max(0, lapStart.distance(to: newest)))
+        let newestPosition = Int64(max(1, cursor - 1))
+        return lapStart.later(by: UInt32(lapTicks * Int64(position) / newestPosition))
     }
 
     // MARK: Size
@@ -87,8 +100,13 @@ struct RemovalCauseTable: ~Copyable {
     /// The target number of lines: one byte per entry, but at least 512 bytes. The number is rounded down here, because `LineTable` rounds
     /// it up. `LineTable` rounds counts of up to 256 lines to a multiple of 8, and adds up to 64 lines to larger counts.
     private var lines: Int {
+        guard entriesMax != 0 else { return 0 }
         let lines = entriesMax / LineTable.lineBytes
-        return entriesMax == 0 ? 0 : lines <= 256 ? max(8, lines / 8 * 8) : max(256, lines - 64)
+        if lines <= LineTable.pieceLines {
+            let steps = max(1, lines / LineTable.stepLines)
+            return steps * LineTable.stepLines
+        }
+        return max(LineTable.pieceLines, lines - LineTable.pieceLines / 4)
     }
 
     @inline(__always)
@@ -115,23 +133,35 @@ struct RemovalCauseTable: ~Copyable {
     /// Returns the 13 hash bits that a record stores. The hash is mixed first, because its lowest bits already select the line.
     @inline(__always)
     private static func tag(_ hash: UInt32) -> UInt32 {
-        ((hash ^ hash >> 15) &* 0x9E37_79B1) >> 19
+        let mixed = (hash ^ (hash >> 15)) &* 0x9E37_79B1
+        return mixed >> (32 - tagBits)
     }
 
     @inline(__always)
     private static func cursor(_ line: UnsafeMutableRawPointer) -> Int {
-        Int(cell(line, cellsPerLine)) % cellsPerLine
+        Int(cell(line, at: cursorPosition)) % cellsPerLine
     }
 
     @inline(__always)
-    private static func cell(_ line: UnsafeMutableRawPointer, _ position: Int) -> UInt32 {
-        RelaxedAtomics.load32(line + position / 2 &* 4) >> UInt32(position % 2 &* 16) & 0xFFFF
+    private static func cell(_ line: UnsafeMutableRawPointer, at position: Int) -> UInt32 {
+        let pair = RelaxedAtomics.load32(line + pairOffset(position))
+        return (pair >> shiftInPair(position)) & cellMask
     }
 
     @inline(__always)
-    private static func set(_ line: UnsafeMutableRawPointer, _ position: Int, _ cell: UInt32) {
-        let word = line + position / 2 &* 4
-        let shift = UInt32(position % 2 &* 16)
-        RelaxedAtomics.store32(word, RelaxedAtomics.load32(word) & ~(0xFFFF << shift) | cell << shift)
+    private static func setCell(_ line: UnsafeMutableRawPointer, at position: Int, to cell: UInt32) {
+        let address = line + pairOffset(position)
+        let shift = shiftInPair(position)
+        let otherCell = RelaxedAtomics.load32(address) & ~(cellMask << shift)
+        RelaxedAtomics.store32(address, otherCell | (cell << shift))
+    }
+
+    /// Cells are accessed in pairs, because the smallest access in ``RelaxedAtomics`` has 32 bits.
+    private static func pairOffset(_ position: Int) -> Int {
+        (position / 2) &* MemoryLayout<UInt32>.size
+    }
+
+    private static func shiftInPair(_ position: Int) -> UInt32 {
+        UInt32((position % 2) &* UInt16.bitWidth)
     }
 }

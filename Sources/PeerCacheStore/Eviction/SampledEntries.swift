@@ -49,7 +49,8 @@ struct SampledEntries: PolicyEntries {
     }
 
     func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
-        links[Int(handle)].state = links[Int(handle)].state & ~mask | bits & mask
+        let otherBits = links[Int(handle)].state & ~mask
+        links[Int(handle)].state = otherBits | (bits & mask)
     }
 
     func era(_ handle: UInt32) -> UInt8 {

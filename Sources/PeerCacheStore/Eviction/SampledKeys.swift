@@ -1,9 +1,17 @@
 internal import PeerCacheCore
 
-/// The sampled keys and the three models of a `MissRatioEstimator`. Models 0, 1 and 2 simulate 0.5, 1 and 2 times the store's memory.
+/// The sampled keys and the three models of a `MissRatioEstimator`.
 ///
 /// Do not make this type private. Without whole-module optimisation, Swift 6.3.1 would emit a second destructor that never returns.
 struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only accessed under the lock of `MissRatioEstimator`.
+    /// The numbers of the models, which simulate 0.5, 1 and 2 times the store's memory.
+    enum Model {
+        static let half = 0
+        static let same = 1
+        static let double = 2
+        static let count = 3
+    }
+
     private let policies: UnsafeMutablePointer<EvictionPolicy>
     private let keys: UnsafeMutablePointer<SampledKey>
     private let links: UnsafeMutablePointer<SampledLink>
@@ -13,13 +21,14 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     private let countMax: Int
     /// Positions `1...used` of `keys` have been allocated at least once.
     private var used = 0
+    /// The first position in the list of free keys, or 0 if the list is empty.
     private var free = 0
     private var count = 0
     var capacities: ModelCapacities
     private(set) var estimate = MissRatioEstimate()
 
     /// The bytes per key, including its list links and its share of the hash table.
-    static let keyBytes = MemoryLayout<SampledKey>.stride + 3 * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
+    static let keyBytes = MemoryLayout<SampledKey>.stride + Model.count * MemoryLayout<SampledLink>.stride + MemoryLayout<UInt16>.stride
 
     /// - Parameter countMax: The maximum number of keys, which must not exceed 65,534.
     init(countMax: Int, policy: PolicyKind, capacities: ModelCapacities) {
@@ -28,22 +37,22 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         let count = countMax + 1
         let chainCount = ByteStore.powerOfTwo(atMost: count)
         keys = .allocate(capacity: count)
-        links = .allocate(capacity: 3 * count)
-        links.initialize(repeating: SampledLink(), count: 3 * count)
+        links = .allocate(capacity: Model.count * count)
+        links.initialize(repeating: SampledLink(), count: Model.count * count)
         chains = .allocate(capacity: chainCount)
         chains.initialize(repeating: 0, count: chainCount)
         chainMask = chainCount - 1
-        policies = .allocate(capacity: 3)
-        for model in 0..<3 {
+        policies = .allocate(capacity: Model.count)
+        for model in 0..<Model.count {
             (policies + model).initialize(to: EvictionPolicy(policy, movesOnEveryHit: true))
         }
     }
 
     deinit {
-        for model in 0..<3 {
+        for model in 0..<Model.count {
             policies[model].releaseMemory(SampleMemory())
         }
-        policies.deinitialize(count: 3)
+        policies.deinitialize(count: Model.count)
         policies.deallocate()
         keys.deallocate()
         links.deallocate()
@@ -51,6 +60,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 
     var isFull: Bool { free == 0 && used == countMax }
+    /// Whether less than an eighth of the sample's capacity is used.
     var isSparse: Bool { 8 * count < countMax }
 
     @inline(__always)
@@ -63,6 +73,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         entries(model).queue(handle) != 0
     }
 
+    private func isInAnyModel(_ handle: UInt32) -> Bool {
+        (0..<Model.count).contains { isResident(handle, in: $0) }
+    }
+
     // MARK: Events
 
     /// - Parameter samplingThreshold: Keys whose hash is below this value are sampled. The rate is `samplingThreshold / UInt32.max`.
@@ -71,34 +85,30 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         guard handle != 0 else { return }
         let key = keys[Int(handle)]
         if key.expires, now.isAtOrAfter(Tick(key.expiry)) {
-            return drop(handle)
+            drop(handle)
+            return
         }
+
+        // Each sampled read stands for `weight` reads. The estimates can also decrease, because a smaller model may contain a key that a
+        // larger model has evicted.
         let weight = Double(UInt32.max) / Double(max(1, samplingThreshold))
-        let half = isResident(handle, in: 0)
-        let same = isResident(handle, in: 1)
-        let double = isResident(handle, in: 2)
-        // The estimates can also decrease, because a smaller model may contain a key that a larger model has evicted.
-        if same != half {
-            estimate.lostByHalf += same ? weight : -weight
+        let hitsInHalf = isResident(handle, in: Model.half)
+        let hitsInSame = isResident(handle, in: Model.same)
+        let hitsInDouble = isResident(handle, in: Model.double)
+        if hitsInSame != hitsInHalf {
+            estimate.lostByHalf += hitsInSame ? weight : -weight
         }
-        if double != same {
-            estimate.gainedByDouble += double ? weight : -weight
+        if hitsInDouble != hitsInSame {
+            estimate.gainedByDouble += hitsInDouble ? weight : -weight
         }
+
         // Simulate a load in each model that misses the key.
-        if half {
-            policies[0].hit(handle, era: 0, entries(0))
-        } else {
-            insert(handle, into: 0, samplingThreshold, explicit: false)
-        }
-        if same {
-            policies[1].hit(handle, era: 0, entries(1))
-        } else {
-            insert(handle, into: 1, samplingThreshold, explicit: false)
-        }
-        if double {
-            policies[2].hit(handle, era: 0, entries(2))
-        } else {
-            insert(handle, into: 2, samplingThreshold, explicit: false)
+        for model in 0..<Model.count {
+            if isResident(handle, in: model) {
+                policies[model].hit(handle, era: 0, entries(model))
+            } else {
+                insert(handle, into: model, samplingThreshold, explicit: false)
+            }
         }
     }
 
@@ -112,7 +122,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
         keys[Int(handle)].cost = UInt32(clamping: cost)
         keys[Int(handle)].expiry = expiry?.value ?? 0
         keys[Int(handle)].expires = expiry != nil
-        for model in 0..<3 {
+        for model in 0..<Model.count {
             if !isResident(handle, in: model) {
                 insert(handle, into: model, samplingThreshold, explicit: explicit)
             } else if explicit || cost != costBefore {
@@ -131,9 +141,10 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     /// Drops the keys that are no longer sampled after the threshold has been lowered.
     mutating func retain(below samplingThreshold: UInt32) {
         guard used > 0 else { return }
-        for handle in 1...UInt32(used)
-        where keys[Int(handle)].hash >= samplingThreshold && (0..<3).contains(where: { isResident(handle, in: $0) }) {
-            drop(handle)
+        for handle in 1...UInt32(used) {
+            if keys[Int(handle)].hash >= samplingThreshold, isInAnyModel(handle) {
+                drop(handle)
+            }
         }
     }
 
@@ -148,7 +159,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
                 break
             }
             policies[model].removed(victim, entries)
-            if !(0..<3).contains(where: { isResident(victim, in: $0) }) {
+            if !isInAnyModel(victim) {
                 removeSample(victim)
             }
         }
@@ -159,7 +170,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 
     private mutating func drop(_ handle: UInt32) {
-        for model in 0..<3 {
+        for model in 0..<Model.count {
             policies[model].removed(handle, entries(model))
         }
         removeSample(handle)
@@ -212,6 +223,7 @@ struct SampledKeys: ~Copyable, @unchecked Sendable {  // Its memory is only acce
     }
 }
 
+/// Allocates the models' sketches on the heap. `MissRatioEstimator.charge(limit:)` has already accounted for them.
 private struct SampleMemory: PolicyMemory {
     func allocate(bytes: Int) -> UnsafeMutableRawPointer? {
         .allocate(byteCount: bytes, alignment: LineTable.lineBytes)

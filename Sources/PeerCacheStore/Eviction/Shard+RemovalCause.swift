@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 
+/// Records why each value leaves the shard, and looks the causes up again.
 extension Shard {
     func lastRemoval(_ id: KeyID, _ key: UnsafeRawBufferPointer, now: Tick) -> RemovalRecord? {
         let handle = find(id, key)
@@ -17,7 +18,8 @@ extension Shard {
                 break
             }
         }
-        return order.removalCauses.last(UInt32(truncatingIfNeeded: id.hash &>> 32)).map { RemovalRecord(cause: $0.cause, at: $0.at) }
+        guard let removal = order.removalCauses.last(id.storedHash) else { return nil }
+        return RemovalRecord(cause: removal.cause, at: removal.at)
     }
 
     /// Returns the reason why reading this entry is a miss. Returns `nil` for a readable value and for a cached "not found" result.
@@ -29,7 +31,7 @@ extension Shard {
             return nil
         }
         if isCleared(entry) {
-            return entry.tagCount > 0 && hasRemovedTag(entry) ? .tagged : .removed
+            return isRemovedByTag(entry) ? .tagged : .removed
         }
         return entry.isExpired(at: now) ? .expired : nil
     }
@@ -97,13 +99,14 @@ extension Shard {
 
     /// Reports a write to the miss ratio estimator if the key is sampled. Caches with a quota are skipped, because their size is fixed.
     @inline(__always)
-    func recordSample(of request: WriteRequest, _ entry: EntryRef, _ expiry: Tick?) {
+    func recordSample(of request: WriteRequest, _ entry: EntryRef, expiry: Tick?) {
         let hash = request.id.hash
-        let sample = shared.estimator
-        guard sample.pointee.isSampled(hash) else { return }
+        let estimator = shared.estimator
+        guard estimator.pointee.isSampled(hash) else { return }
         if request.isTombstone || order.hasSet(of: entry.cache) {
-            return sample.pointee.removed(hash)
+            estimator.pointee.removed(hash)
+        } else {
+            estimator.pointee.recordWrite(hash, cost: charge(entry), expiry: expiry, explicit: request.isExplicit)
         }
-        sample.pointee.recordWrite(hash, cost: charge(entry), expiry: expiry, explicit: request.isExplicit)
     }
 }

@@ -7,8 +7,46 @@ internal import Synchronization
 struct ShardAges: ~Copyable {
     /// The value that a shard would evict next.
     struct Victim {
+        /// This flag is always set, so that zero can stand for an empty shard.
+        private static let presentFlag: UInt64 = 1 << 32
+        private static let reloadableFlag: UInt64 = 1 << 33
+
         var lastUse: UInt32
         var isReloadable: Bool
+
+        init(lastUse: UInt32, isReloadable: Bool) {
+            self.lastUse = lastUse
+            self.isReloadable = isReloadable
+        }
+
+        fileprivate init?(word: UInt64) {
+            guard word != 0 else { return nil }
+            lastUse = UInt32(truncatingIfNeeded: word)
+            isReloadable = (word & Self.reloadableFlag) != 0
+        }
+
+        /// The encoding that other shards read atomically. The lower half is `lastUse`, and the upper half has the flags.
+        fileprivate var word: UInt64 {
+            let flags = isReloadable ? Self.presentFlag | Self.reloadableFlag : Self.presentFlag
+            return flags | UInt64(lastUse)
+        }
+
+        fileprivate func age(at now: Tick) -> Int32 {
+            Tick(lastUse).distance(to: now)
+        }
+    }
+
+    /// Orders the shards as donors. A reloadable value ranks above any other value, and an older value ranks above a younger one.
+    private struct Rank {
+        var isReloadable: Bool
+        var age: Int32
+
+        func isAbove(_ other: Rank) -> Bool {
+            if isReloadable != other.isReloadable {
+                return isReloadable
+            }
+            return age > other.age
+        }
     }
 
     /// A shard can only be a donor if its oldest value has been unused for more than this many ticks (about four seconds).
@@ -18,8 +56,7 @@ struct ShardAges: ~Copyable {
     private static let scanMax = 8
 
     private let count: Int
-    /// One word per shard, or 0 if the shard is empty. The lower half is the time at which the oldest value was last used. Bit 32 is always
-    /// set, and bit 33 is set if the value is reloadable.
+    /// The encoded ``Victim`` of each shard, or 0 if the shard is empty.
     private let oldest: UnsafeMutablePointer<Atomic<UInt64>>
     private let hand = Atomic<Int>(0)
 
@@ -42,7 +79,7 @@ struct ShardAges: ~Copyable {
 
     /// - Parameter victim: `nil` if the shard has no value.
     func publish(_ shard: Int, _ victim: Victim?) {
-        let word = victim.map { UInt64($0.lastUse) | ($0.isReloadable ? 3 : 1) << 32 } ?? 0
+        let word = victim?.word ?? 0
         if oldest[shard].load(ordering: .relaxed) != word {
             oldest[shard].store(word, ordering: .relaxed)
         }
@@ -59,16 +96,20 @@ struct ShardAges: ~Copyable {
     /// - Parameter hand: The last shard that was checked. Each shard keeps its own `hand`, because all shards call this on every eviction.
     func donor(for shard: Int, own: Victim?, now: Tick, hand: inout Int) -> Int? {
         guard count > 1 else { return nil }
-        let ownAge = max(0, own.map { Tick($0.lastUse).distance(to: now) } ?? 0)
-        var best: Int? = nil
+        let ownAge = max(0, own?.age(at: now) ?? 0)
         guard ownAge <= Int32.max / Self.ageFactor else { return nil }
-        var bestRank = (own?.isReloadable == true ? 1 as UInt64 : 0, max(Self.marginTicks, ownAge * Self.ageFactor))
+
+        var best: Int? = nil
+        var bestRank = Rank(isReloadable: own?.isReloadable ?? false, age: max(Self.marginTicks, ownAge * Self.ageFactor))
         for _ in 0..<min(count, Self.scanMax) {
-            hand = hand &+ 1 >= count ? 0 : hand &+ 1
+            hand &+= 1
+            if hand >= count {
+                hand = 0
+            }
             let word = oldest[hand].load(ordering: .relaxed)
-            guard hand != shard, word != 0 else { continue }
-            let rank = (word >> 33, Tick(UInt32(truncatingIfNeeded: word)).distance(to: now))
-            if rank > bestRank {
+            guard hand != shard, let victim = Victim(word: word) else { continue }
+            let rank = Rank(isReloadable: victim.isReloadable, age: victim.age(at: now))
+            if rank.isAbove(bestRank) {
                 best = hand
                 bestRank = rank
             }

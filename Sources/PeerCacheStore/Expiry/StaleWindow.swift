@@ -18,7 +18,10 @@ extension ByteStore {
     /// Records that the loader found no value. `stamp` is the time at which the load began. A later write replaces this entry, but a load
     /// that began earlier does not. The entry is evicted like a value, so that "not found" results cannot displace tombstones.
     package func applyAbsence(_ id: KeyID, _ key: RawSpan, stamp: Stamp, ttl: Duration, now: Tick) -> WriteResult {
-        key.withUnsafeBytes { key in write(WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now), stamp: stamp).0 }
+        key.withUnsafeBytes { key in
+            let request = WriteRequest(id: id, key: key, content: .absence(ttl: ttl), now: now)
+            return write(request, stamp: stamp).result
+        }
     }
 }
 

@@ -18,10 +18,16 @@ package struct TimerWheel {
     }
 
     private static let levels = 6
-    private static let listCount = 323
-    /// The number of the list that the current pass is draining.
+    private static let topLevel = 5
+    /// Each level uses six bits of a tick to select one of its lists. The top level uses only one bit.
+    private static let bitsPerLevel = 6
+    private static let listsPerLevel = 64
+    private static let listsInTopLevel = 2
+    /// The number of the list that the current pass is draining. It follows the 5 × 64 + 2 lists of the levels.
     private static let draining = 322
-    private static let marker: UInt32 = 1 << 31
+    private static let listCount = 323
+    /// Marks a `timerPrevious` that holds the number of a list instead of a handle.
+    private static let headFlag: UInt32 = 1 << 31
     package static let tableBytes = (listCount + 1) * MemoryLayout<UInt32>.stride
 
     private let heads: UnsafeMutablePointer<UInt32>
@@ -43,6 +49,42 @@ package struct TimerWheel {
         target = now.value
     }
 
+    // MARK: Lists
+
+    /// Returns the `timerPrevious` of a list's first entry.
+    private static func headLink(of list: Int) -> UInt32 {
+        headFlag | UInt32(list)
+    }
+
+    /// Returns the list that a `timerPrevious` refers to, or `nil` if it refers to an entry.
+    private static func list(ofLink link: UInt32) -> Int? {
+        guard (link & headFlag) != 0 else { return nil }
+        return Int(link & ~headFlag)
+    }
+
+    private static func level(of list: Int) -> Int {
+        list / listsPerLevel
+    }
+
+    /// Returns the list's bit in its level's word of ``occupied``.
+    private static func bit(of list: Int) -> UInt64 {
+        1 << UInt64(list % listsPerLevel)
+    }
+
+    private static func size(ofLevel level: Int) -> UInt32 {
+        UInt32(level == topLevel ? listsInTopLevel : listsPerLevel)
+    }
+
+    /// Returns the number of low bits of a tick that a level ignores.
+    private static func shift(ofLevel level: Int) -> UInt32 {
+        UInt32(level * bitsPerLevel)
+    }
+
+    /// Returns the signed distance between two ticks, which wrap around.
+    private static func ticks(from start: UInt32, to end: UInt32) -> Int32 {
+        Int32(bitPattern: end &- start)
+    }
+
     // MARK: Adding and removing entries
 
     /// Adds an entry that is not in the wheel. If it has already expired, the next pass returns it.
@@ -53,23 +95,23 @@ package struct TimerWheel {
 
     private mutating func place(_ handle: UInt32, _ expiry: UInt32, _ entries: EntryMemory) {
         // Place the entry relative to `target`, because a pass in progress may already have visited the lists for earlier times.
-        let left = max(1, Int32(bitPattern: expiry &- target))
-        let time = target &+ UInt32(bitPattern: left)
-        let level = (Int32.bitWidth - 1 - left.leadingZeroBitCount) / 6
-        let index = level == 5 ? Int(time >> 30 & 1) : Int(time >> UInt32(6 * level) & 63)
-        push(handle, level * 64 + index, entries)
+        let ticksLeft = max(1, Self.ticks(from: target, to: expiry))
+        let time = target &+ UInt32(bitPattern: ticksLeft)
+        let level = Int(ticksLeft).highestBit / Self.bitsPerLevel
+        let index = (time >> Self.shift(ofLevel: level)) & (Self.size(ofLevel: level) - 1)
+        push(handle, level * Self.listsPerLevel + Int(index), entries)
     }
 
     private mutating func push(_ handle: UInt32, _ list: Int, _ entries: EntryMemory) {
         let head = heads[list]
         entries[handle].timerNext = head
-        entries[handle].timerPrevious = Self.marker | UInt32(list)
+        entries[handle].timerPrevious = Self.headLink(of: list)
         if head != 0 {
             entries[head].timerPrevious = handle
         }
         heads[list] = handle
         if list < Self.draining {
-            occupied[list / 64] |= 1 << UInt64(list % 64)
+            occupied[Self.level(of: list)] |= Self.bit(of: list)
         }
     }
 
@@ -80,14 +122,13 @@ package struct TimerWheel {
         if next != 0 {
             entries[next].timerPrevious = previous
         }
-        if previous & Self.marker == 0 {
-            entries[previous].timerNext = next
-        } else {
-            let list = Int(previous & ~Self.marker)
+        if let list = Self.list(ofLink: previous) {
             heads[list] = next
             if next == 0, list < Self.draining {
-                occupied[list / 64] &= ~(1 << UInt64(list % 64))
+                occupied[Self.level(of: list)] &= ~Self.bit(of: list)
             }
+        } else {
+            entries[previous].timerNext = next
         }
         count -= 1
     }
@@ -99,10 +140,10 @@ package struct TimerWheel {
         if next != 0 {
             entries[next].timerPrevious = handle
         }
-        if previous & Self.marker == 0 {
-            entries[previous].timerNext = handle
+        if let list = Self.list(ofLink: previous) {
+            heads[list] = handle
         } else {
-            heads[Int(previous & ~Self.marker)] = handle
+            entries[previous].timerNext = handle
         }
     }
 
@@ -112,7 +153,10 @@ package struct TimerWheel {
     /// this before inserting the first entry, and advance the wheel if necessary.
     @inline(__always)
     package func isBehind(_ now: Tick) -> Bool {
-        count == 0 ? now.value != current : isScanning || Int32(bitPattern: now.value &- current) > 0
+        if count == 0 {
+            return now.value != current
+        }
+        return isScanning || Self.ticks(from: current, to: now.value) > 0
     }
 
     /// Removes and returns the next entry that is due at `now`. If `now` moves backwards, the wheel does not follow unless it is empty.
@@ -131,7 +175,7 @@ package struct TimerWheel {
                 let handle = heads[Self.draining]
                 remove(handle, entries)
                 let expiry = entries[handle].expiry
-                if Int32(bitPattern: target &- expiry) >= 0 {
+                if Self.ticks(from: expiry, to: target) >= 0 {
                     return .due(handle)
                 }
                 place(handle, expiry, entries)
@@ -140,7 +184,7 @@ package struct TimerWheel {
             if isScanning {
                 advance(entries)
             } else {
-                guard Int32(bitPattern: now.value &- current) > 0 else { return .nothing }
+                guard Self.ticks(from: current, to: now.value) > 0 else { return .nothing }
                 target = now.value
                 isScanning = true
                 startLevel(0)
@@ -152,14 +196,14 @@ package struct TimerWheel {
     private mutating func advance(_ entries: EntryMemory) {
         let lists = unvisited & occupied[level]
         if lists != 0 {
-            let index = lists.trailingZeroBitCount
-            unvisited &= ~(1 << UInt64(index))
-            occupied[level] &= ~(1 << UInt64(index))
+            let list = level * Self.listsPerLevel + lists.trailingZeroBitCount
+            unvisited &= ~Self.bit(of: list)
+            occupied[level] &= ~Self.bit(of: list)
             // Detach the list before draining it, so that an entry that is put back into the same list is not visited again.
-            let head = heads[level * 64 + index]
-            heads[level * 64 + index] = 0
+            let head = heads[list]
+            heads[list] = 0
             heads[Self.draining] = head
-            entries[head].timerPrevious = Self.marker | UInt32(Self.draining)
+            entries[head].timerPrevious = Self.headLink(of: Self.draining)
         } else if level + 1 < Self.levels, steps(level + 1) > 0 {
             startLevel(level + 1)
         } else {
@@ -170,23 +214,25 @@ package struct TimerWheel {
 
     /// Returns how many lists of a level are between the current time and the target.
     private func steps(_ level: Int) -> UInt32 {
-        let shift = UInt32(6 * level)
-        return ((target >> shift) &- (current >> shift)) & (UInt32.max >> shift)
+        let shift = Self.shift(ofLevel: level)
+        let difference = (target >> shift) &- (current >> shift)
+        return difference & (UInt32.max >> shift)  // The ticks may have wrapped around.
     }
 
     /// Selects the lists to visit at a level. The list for the current time is skipped, because its entries already moved to a lower level.
     private mutating func startLevel(_ level: Int) {
         self.level = level
         let steps = steps(level)
-        let size: UInt32 = level == 5 ? 2 : 64
+        let size = Self.size(ofLevel: level)
         guard steps < size else {
             unvisited = .max
             return
         }
         unvisited = 0
-        let first = current >> UInt32(6 * level)
+        let first = current >> Self.shift(ofLevel: level)
         for step in 0..<steps {
-            unvisited |= 1 << UInt64((first &+ step &+ 1) & (size - 1))
+            let index = (first &+ step &+ 1) & (size - 1)
+            unvisited |= 1 << UInt64(index)
         }
     }
 
@@ -195,8 +241,9 @@ package struct TimerWheel {
         var seen = 0
         for list in 0..<Self.listCount {
             var handle = heads[list]
-            var previous = Self.marker | UInt32(list)
-            if list < Self.draining, (handle != 0) != (occupied[list / 64] >> UInt64(list % 64) & 1 == 1) {
+            var previous = Self.headLink(of: list)
+            let isMarkedOccupied = (occupied[Self.level(of: list)] & Self.bit(of: list)) != 0
+            if list < Self.draining, isMarkedOccupied != (handle != 0) {
                 return "timer list \(list) has the wrong occupancy bit"
             }
             while handle != 0, seen <= count {

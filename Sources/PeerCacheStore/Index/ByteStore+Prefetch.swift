@@ -23,13 +23,15 @@ extension ByteStore {
 }
 
 extension StoreReader {
+    /// The number of CPU cache lines that are prefetched for one key and value.
     private static let linesMax = 4
+    private static let cacheLineBytes = 64
 
     /// Prefetches the key's index line and returns its offset, or 0 if there is none.
     @inline(__always)
     func prefetchLine(_ hash: UInt64) -> Int {
-        let hash = UInt32(truncatingIfNeeded: hash &>> 32)
-        guard let block = block(hash, arena.pointee.readableEnd) else { return 0 }
+        let hash = StoredHash.of(hash)
+        guard let block = block(hash, end: arena.pointee.readableEnd) else { return 0 }
         let offset = block.offset + ShardIndex.line(hash, block.lines) &* IndexLine.bytes
         peercache_prefetch(base + offset)
         return offset
@@ -40,10 +42,10 @@ extension StoreReader {
     fileprivate func prefetchEntry(_ hash: UInt64, line: Int) -> Int {
         guard line != 0 else { return 0 }
         let line = IndexLine(address: base + line)
-        let positions = line.matches(UInt8(truncatingIfNeeded: hash &>> 32)).positions
+        let positions = line.matches(IndexLine.tag(of: StoredHash.of(hash))).positions
         guard positions != 0 else { return 0 }
-        let offset = Int(line.handle(positions.trailingZeroBitCount)) &* 16
-        guard Arena.contains(offset, EntryRef.bytes, arena.pointee.readableEnd) else { return 0 }
+        let offset = EntryMemory.offset(of: line.handle(positions.trailingZeroBitCount))
+        guard Arena.contains(offset, bytes: EntryRef.bytes, end: arena.pointee.readableEnd) else { return 0 }
         peercache_prefetch(base + offset)
         peercache_prefetch(base + offset + EntryRef.readableBytes - 1)  // One entry in four spans two cache lines.
         return offset
@@ -54,9 +56,11 @@ extension StoreReader {
         guard offset != 0 else { return }
         // The entry may be half written, but prefetching an invalid address is harmless.
         let entry = EntryRef(address: base + offset)
-        let chunk = base + Int(entry.chunk) &* 8
-        for line in 0..<min(Self.linesMax, Int(entry.contentBytes) / 64 + 2) {
-            peercache_prefetch(chunk + line &* 64)
+        let chunk = base + Slab.offset(of: entry.chunk)
+        // Add two lines, because the key comes before the value, and the chunk need not start at a line boundary.
+        let lines = Int(entry.contentBytes) / Self.cacheLineBytes + 2
+        for line in 0..<min(Self.linesMax, lines) {
+            peercache_prefetch(chunk + line &* Self.cacheLineBytes)
         }
     }
 }

@@ -3,31 +3,36 @@ enum KeyBytes {
     @inline(__always)
     static func areEqual(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
         guard left.count == right.count else { return false }
-        guard let lhs = left.baseAddress, let rhs = right.baseAddress else { return true }  // Both keys are empty.
-        return areEqual(lhs, rhs, left.count)
+        guard let leftStart = left.baseAddress, let rightStart = right.baseAddress else { return true }  // Both keys are empty.
+        return areEqual(leftStart, rightStart, count: left.count)
     }
 
     @inline(__always)
-    static func areEqual(_ lhs: UnsafeRawPointer, _ rhs: UnsafeRawPointer, _ count: Int) -> Bool {
-        guard count >= 8 else {
-            var offset = 0
+    static func areEqual(_ left: UnsafeRawPointer, _ right: UnsafeRawPointer, count: Int) -> Bool {
+        let wordBytes = MemoryLayout<UInt64>.size
+        var offset = 0
+        guard count >= wordBytes else {
             while offset < count {
-                if lhs.load(fromByteOffset: offset, as: UInt8.self) != rhs.load(fromByteOffset: offset, as: UInt8.self) {
+                if left.load(fromByteOffset: offset, as: UInt8.self) != right.load(fromByteOffset: offset, as: UInt8.self) {
                     return false
                 }
                 offset &+= 1
             }
             return true
         }
-        var offset = 0
-        while offset < count &- 8 {
-            if lhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self) != rhs.loadUnaligned(fromByteOffset: offset, as: UInt64.self) {
+
+        // The last word overlaps the one before unless the length is a multiple of eight.
+        let lastOffset = count &- wordBytes
+        while offset < lastOffset {
+            if word(left, at: offset) != word(right, at: offset) {
                 return false
             }
-            offset &+= 8
+            offset &+= wordBytes
         }
-        // The last word overlaps the one before unless the length is a multiple of eight.
-        return lhs.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
-            == rhs.loadUnaligned(fromByteOffset: count &- 8, as: UInt64.self)
+        return word(left, at: lastOffset) == word(right, at: lastOffset)
+    }
+
+    private static func word(_ key: UnsafeRawPointer, at offset: Int) -> UInt64 {
+        key.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
     }
 }

@@ -5,6 +5,7 @@ struct OptimisticRead {
     enum Outcome {
         case hit
         case miss
+        /// The read must be repeated under the shard's lock.
         case needsLock
     }
 
@@ -14,14 +15,13 @@ struct OptimisticRead {
     var expiry: UInt32 = 0
     var clock: UInt64 = 0
     var origin: UInt32 = 0
-    /// The entry's cache index, state and time of last use (see ``EraClock``), packed as in `EntryRef`.
-    var tail: UInt32 = 0
+    var status = EntryRef.Status(bits: 0)
 
-    private var state: EntryRef.State { EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
+    private var state: EntryRef.State { status.state }
 
     @inline(__always)
     func isUnreadable(at now: Tick) -> Bool {
-        state.isTombstone || state.expires && now.isAtOrAfter(Tick(expiry))
+        state.isTombstone || (state.expires && now.isAtOrAfter(Tick(expiry)))
     }
 
     var info: EntryInfo {

@@ -6,6 +6,8 @@ internal import Synchronization
 /// begins, and unchanged when it ends (Lameter, "Effective Synchronization on Linux/NUMA Systems", 2005).
 struct SeqLock: @unchecked Sendable {  // This is only an address, and the memory there is accessed atomically.
     static let bytes = 128
+    /// The ``HitFilter`` follows the sequence number, so that a reader needs only one cache line for both.
+    private static let hitFilterOffset = 8
 
     private let address: UnsafeMutableRawPointer
 
@@ -17,7 +19,7 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     private var sequence: UnsafeMutablePointer<Atomic<UInt64>> { address.assumingMemoryBound(to: Atomic<UInt64>.self) }
 
     @inline(__always)
-    var hitFilter: HitFilter { HitFilter(word: (address + 8).assumingMemoryBound(to: Atomic<UInt32>.self)) }
+    var hitFilter: HitFilter { HitFilter(word: (address + Self.hitFilterOffset).assumingMemoryBound(to: Atomic<UInt32>.self)) }
 
     /// Calls `body`, which may change data that lock-free readers can see. The caller must hold the shard's lock. Keep `body` short.
     @inline(__always)
@@ -34,6 +36,11 @@ struct SeqLock: @unchecked Sendable {  // This is only an address, and the memor
     @inline(__always)
     func beginRead() -> UInt64 {
         sequence.pointee.load(ordering: .acquiring)
+    }
+
+    /// Returns whether a number from ``beginRead()`` shows a change in progress.
+    static func isWriting(_ number: UInt64) -> Bool {
+        !number.isMultiple(of: 2)
     }
 
     /// Returns whether everything read since ``beginRead()`` is consistent.

@@ -9,6 +9,16 @@ extension ShardIndex {
         case crowded
     }
 
+    /// The result of building a block. The block is ``IndexWord/empty`` if there are no entries or no room.
+    private typealias BuiltBlock = (room: Room, block: IndexWord)
+
+    /// The limit on the steps that one insertion may take. Each step adds lines or uses one more bit of the hash.
+    private static let growthStepsMax = 64
+    /// A rebuilt block gets one line for every so many entries.
+    private static let entriesPerLine = 10
+    /// A block shrinks only if the smaller block would have at most this many entries per line.
+    private static let entriesPerLineAfterShrinking = 7
+
     /// Makes room for one more entry with this hash, growing or splitting its block if necessary.
     /// - Returns: `.crowded` if growing is impossible or would not help. The caller must then evict an entry from the probed lines.
     func prepare(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
@@ -16,11 +26,10 @@ extension ShardIndex {
             return .ready
         }
         // Growing blocks move to larger size classes and leave sparse pages behind. Compact the index, so that those pages are freed.
-        if slab.closableIndexPages > 0, slab.closeEmptiest(from: Int(SizeClass.indexFirst)) != nil {
-            moveOutOfClosedPages(&slab, seqLock)
-            slab.finishClosing()
+        if slab.closableIndexPages > 0 {
+            compact(&slab, seqLock)
         }
-        for _ in 0..<64 {  // Each iteration adds lines or uses one more bit of the hash.
+        for _ in 0..<Self.growthStepsMax {
             if hasRoom(hash) {
                 return .ready
             }
@@ -33,20 +42,27 @@ extension ShardIndex {
         return .crowded
     }
 
+    private func compact(_ slab: inout Slab, _ seqLock: SeqLock) {
+        let closedKinds = slab.closeEmptiest(from: Int(SizeClass.indexFirst))
+        guard closedKinds != nil else { return }
+        moveOutOfClosedPages(&slab, seqLock)
+        slab.finishClosing()
+    }
+
     private func addBlock(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
-        guard let block = allocate(lines: 2, &slab) else { return .noMemory }
+        guard let block = allocate(lines: IndexWord.linesMin, &slab) else { return .noMemory }
         // Let the neighbouring empty words point to the new block too. They must form an aligned range whose size is a power of two.
         var start = location.position
         var size = 1
         while location.parent != nil, size < location.count {
             let buddy = start ^ size
-            guard (buddy..<buddy + size).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { break }
+            guard location.isEmpty(buddy..<buddy + size) else { break }
             start &= ~size
             size *= 2
         }
         seqLock.write {
             for position in start..<start + size {
-                RelaxedAtomics.store32(location.words + position * 4, block.bits)
+                block.store(to: location.words, at: position)
             }
         }
         return .ready
@@ -54,15 +70,15 @@ extension ShardIndex {
 
     private func grow(_ location: Location, for hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let old = location.word
-        return withHandles(in: old) { all in
+        return withHandles(in: old) { handles in
             // The probed lines can fill up by chance even in a sparse block. Give up only if the hashes are equal, because then neither
             // more lines nor a split can separate them.
-            let isSparse = all.count * 2 < old.lines * IndexLine.capacity
-            if isSparse, all.count(where: { entries[$0].hash == hash }) >= IndexLine.capacity {
+            let isSparse = handles.count * 2 < old.lines * IndexLine.capacity
+            if isSparse, handles.count(where: { entries[$0].hash == hash }) >= IndexLine.capacity {
                 return .crowded
             }
             if old.lines < IndexWord.linesMax {
-                let (room, block) = build(all, linesMin: old.lines + 2, &slab)
+                let (room, block) = build(handles, linesMin: old.lines + IndexWord.linesStep, &slab)
                 if room == .ready {
                     replace(location, by: block, seqLock)
                     slab.free(old.item)
@@ -71,12 +87,12 @@ extension ShardIndex {
                     return room
                 }
             }
-            return split(location, old, all, &slab, seqLock)
+            return split(location, old, handles, &slab, seqLock)
         }
     }
 
     /// Builds a new block with these entries. The result is `.crowded` if they do not fit into 16 lines.
-    private func build(_ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab) -> (room: Room, block: IndexWord) {
+    private func build(_ handles: UnsafeMutableBufferPointer<UInt32>, linesMin: Int, _ slab: inout Slab) -> BuiltBlock {
         if handles.isEmpty {
             return (.ready, .empty)
         }
@@ -85,11 +101,12 @@ extension ShardIndex {
             guard let block = allocate(lines: lines, &slab) else {
                 return (.noMemory, .empty)
             }
-            if handles.allSatisfy({ insert(entries[$0].hash, $0, into: block) }) {
+            let didFit = handles.allSatisfy { handle in insert(entries[handle].hash, handle, into: block) }
+            if didFit {
                 return (.ready, block)
             }
             slab.free(block.item)
-            lines += 2
+            lines += IndexWord.linesStep
         }
         return (.crowded, .empty)
     }
@@ -99,9 +116,7 @@ extension ShardIndex {
         guard item != 0 else { return nil }
         let block = IndexWord(item: item, lines: lines)
         for number in 0..<lines {
-            let line = line(block, number)
-            RelaxedAtomics.store(line.address, 0)
-            RelaxedAtomics.store(line.address + 8, 0)
+            line(block, number).clear()
         }
         return block
     }
@@ -110,7 +125,7 @@ extension ShardIndex {
         let run = location.run
         seqLock.write {
             for position in run {
-                RelaxedAtomics.store32(location.words + position * 4, new.bits)
+                new.store(to: location.words, at: position)
             }
         }
     }
@@ -131,14 +146,19 @@ extension ShardIndex {
         // Split the range of words that point to this block into two halves. The range is aligned and its size is a power of two, so one
         // bit of an entry's hash selects the entry's half.
         let middle = run.lowerBound + run.count / 2
-        var split = 0
-        for position in 0..<handles.count where Int(entries[handles[position]].hash >> location.shift) & (location.count - 1) < middle {
-            handles.swapAt(split, position)
-            split += 1
+        var lowerCount = 0
+        for index in handles.indices {
+            let hash = entries[handles[index]].hash
+            let position = Int(hash >> location.shift) & (location.count - 1)
+            if position < middle {
+                handles.swapAt(lowerCount, index)
+                lowerCount += 1
+            }
         }
-        let lower = buildHalf(of: old, handles, 0..<split, &slab)
+
+        let lower = buildHalf(of: old, handles, 0..<lowerCount, &slab)
         guard lower.room == .ready else { return lower.room }
-        let upper = buildHalf(of: old, handles, split..<handles.count, &slab)
+        let upper = buildHalf(of: old, handles, lowerCount..<handles.count, &slab)
         guard upper.room == .ready else {
             if !lower.block.isEmpty {
                 slab.free(lower.block.item)
@@ -147,7 +167,8 @@ extension ShardIndex {
         }
         seqLock.write {
             for position in run {
-                RelaxedAtomics.store32(location.words + position * 4, position < middle ? lower.block.bits : upper.block.bits)
+                let block = position < middle ? lower.block : upper.block
+                block.store(to: location.words, at: position)
             }
         }
         slab.free(old.item)
@@ -160,17 +181,14 @@ extension ShardIndex {
         _ handles: UnsafeMutableBufferPointer<UInt32>,
         _ range: Range<Int>,
         _ slab: inout Slab
-    ) -> (room: Room, block: IndexWord) {
+    ) -> BuiltBlock {
         let rebuilt = build(UnsafeMutableBufferPointer(rebasing: handles[range]), linesMin: Self.lines(for: range.count), &slab)
         guard rebuilt.room == .crowded else { return rebuilt }
         // Whether entries fit into a block depends on the order of insertion. They did fit into the old block, so keep their positions.
         guard let block = allocate(lines: old.lines, &slab) else {
             return (.noMemory, .empty)
         }
-        for offset in stride(from: 0, to: old.lines * IndexLine.bytes, by: MemoryLayout<UInt64>.size) {
-            let word = RelaxedAtomics.load(address(old.offset + offset))
-            RelaxedAtomics.store(address(block.offset + offset), word)
-        }
+        RelaxedAtomics.copy(to: address(block.offset), from: address(old.offset), bytes: old.lines * IndexLine.bytes)
         for position in handles.indices where !range.contains(position) {
             let handle = handles[position]
             _ = remove(entries[handle].hash, handle, from: block)
@@ -178,34 +196,45 @@ extension ShardIndex {
         return (.ready, block)
     }
 
+    /// Returns the size of a block for `count` entries.
     private static func lines(for count: Int) -> Int {
-        min(IndexWord.linesMax, max(2, (count + 19) / 20 * 2))
+        let entriesPerStep = entriesPerLine * IndexWord.linesStep
+        let steps = (count + entriesPerStep - 1) / entriesPerStep
+        return min(IndexWord.linesMax, max(IndexWord.linesMin, steps * IndexWord.linesStep))
     }
 
     /// Doubles the directory that contains `location`. If `location` is a root or the directory cannot grow, this adds a nested directory.
     private func deepen(_ location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
         let depth = location.count.trailingZeroBitCount + 1
-        if let parent = location.parent, depth <= IndexWord.depthMax, location.shift > 0 {
-            let old = IndexWord(bits: RelaxedAtomics.load32(parent))
-            let item = slab.allocate(IndexWord.directoryClass(depth))
-            guard item != 0 else { return .noMemory }
-            let new = IndexWord(item: item, depth: depth)
-            for position in 0..<1 << depth {
-                RelaxedAtomics.store32(address(new.offset) + position * 4, RelaxedAtomics.load32(location.words + position / 2 * 4))
-            }
-            seqLock.write { RelaxedAtomics.store32(parent, new.bits) }
-            slab.free(old.item)
-            return .ready
+        guard let parent = location.parent, depth <= IndexWord.depthMax, location.shift > 0 else {
+            return addDirectory(at: location, &slab, seqLock)
         }
-        guard location.shift >= UInt32(IndexWord.depthMin) else { return .crowded }
-        let item = slab.allocate(IndexWord.directoryClass(IndexWord.depthMin))
-        guard item != 0 else { return .noMemory }
-        let new = IndexWord(item: item, depth: IndexWord.depthMin)
-        for position in 0..<1 << IndexWord.depthMin {
-            RelaxedAtomics.store32(address(new.offset) + position * 4, location.word.bits)
+        let old = IndexWord.load(from: parent)
+        guard let new = allocateDirectory(depth: depth, &slab) else { return .noMemory }
+        for position in 0..<new.wordCount {
+            let word = IndexWord.load(from: location.words, at: position / 2)
+            word.store(to: address(new.offset), at: position)
         }
-        seqLock.write { RelaxedAtomics.store32(location.address, new.bits) }
+        seqLock.write { new.store(to: parent) }
+        slab.free(old.item)
         return .ready
+    }
+
+    /// Replaces the pointer to a block with a directory in which all words point to that block.
+    private func addDirectory(at location: Location, _ slab: inout Slab, _ seqLock: SeqLock) -> Room {
+        guard location.shift >= UInt32(IndexWord.depthMin) else { return .crowded }
+        guard let directory = allocateDirectory(depth: IndexWord.depthMin, &slab) else { return .noMemory }
+        for position in 0..<directory.wordCount {
+            location.word.store(to: address(directory.offset), at: position)
+        }
+        seqLock.write { directory.store(to: location.address) }
+        return .ready
+    }
+
+    private func allocateDirectory(depth: Int, _ slab: inout Slab) -> IndexWord? {
+        let item = slab.allocate(IndexWord.directoryClass(depth))
+        guard item != 0 else { return nil }
+        return IndexWord(item: item, depth: depth)
     }
 
     // MARK: Shrinking
@@ -222,13 +251,17 @@ extension ShardIndex {
             removeEmptyDirectory(hash, &slab, seqLock)
             return
         }
-        let lines = old.lines - 2
-        guard lines >= 2, count <= lines * 7 else { return }
-        withHandles(in: old) { all in
-            let (room, block) = build(all, linesMin: min(lines, Self.lines(for: count + count / 4)), &slab)
+
+        let lines = old.lines - IndexWord.linesStep
+        guard lines >= IndexWord.linesMin, count <= lines * Self.entriesPerLineAfterShrinking else { return }
+        // Leave room for a quarter more entries, so that the block need not grow again at once.
+        let linesMin = min(lines, Self.lines(for: count + count / 4))
+        withHandles(in: old) { handles in
+            let (room, block) = build(handles, linesMin: linesMin, &slab)
             guard room == .ready else { return }
             guard block.lines < old.lines else {
-                return slab.free(block.item)
+                slab.free(block.item)
+                return
             }
             replace(location, by: block, seqLock)
             slab.free(old.item)
@@ -236,10 +269,11 @@ extension ShardIndex {
     }
 
     private func removeEmptyDirectory(_ hash: UInt32, _ slab: inout Slab, _ seqLock: SeqLock) {
-        while case let location = self.location(hash), let parent = location.parent {
-            guard (0..<location.count).allSatisfy({ RelaxedAtomics.load32(location.words + $0 * 4) == 0 }) else { return }
-            let directory = IndexWord(bits: RelaxedAtomics.load32(parent))
-            seqLock.write { RelaxedAtomics.store32(parent, 0) }
+        while true {
+            let location = self.location(hash)
+            guard let parent = location.parent, location.isEmpty(0..<location.count) else { return }
+            let directory = IndexWord.load(from: parent)
+            seqLock.write { IndexWord.empty.store(to: parent) }
             slab.free(directory.item)
         }
     }
@@ -253,7 +287,7 @@ extension ShardIndex {
             forEachDirectory(from: start) { location in
                 guard let moved = move(location.word, &slab) else { return }
                 let old = location.word
-                seqLock.write { RelaxedAtomics.store32(location.address, moved.bits) }
+                seqLock.write { moved.store(to: location.address) }
                 slab.free(old.item)
             }
             let location = self.location(start)
@@ -268,10 +302,10 @@ extension ShardIndex {
 
     /// Calls `body` for each directory whose range of hashes starts exactly at `hash`.
     func forEachDirectory(from hash: UInt32, _ body: (Location) -> Void) {
-        let first = Int(hash >> rootShift) - firstRoot
-        var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
+        var location = rootLocation(hash)
         while location.word.isDirectory {
-            if UInt64(hash) & ((1 << UInt64(location.shift)) - 1) == 0 {
+            let hashesPerWord = UInt64(1) << location.shift
+            if UInt64(hash).isMultiple(of: hashesPerWord) {
                 body(location)
             }
             location = childLocation(location.word, location, hash)

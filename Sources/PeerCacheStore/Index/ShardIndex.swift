@@ -20,9 +20,12 @@ struct ShardIndex {
     /// The root for a hash is `hash >> rootShift`.
     let rootShift: UInt32
 
+    /// Returns the first line to probe in a block of `lines` lines. The keys of a block share their top bits, so the hash is mixed first.
     @inline(__always)
     static func line(_ hash: UInt32, _ lines: Int) -> Int {
-        Int(truncatingIfNeeded: (UInt64(hash &* 0x9E37_79B1) &* UInt64(truncatingIfNeeded: lines)) &>> 32)
+        let mixed = UInt64(hash &* 0x9E37_79B1)
+        let scaled = mixed &* UInt64(truncatingIfNeeded: lines)
+        return Int(truncatingIfNeeded: scaled &>> 32)
     }
 
     @inline(__always)
@@ -49,65 +52,85 @@ struct ShardIndex {
         /// Each word covers 2^`shift` hashes.
         var shift: UInt32
 
-        var address: UnsafeMutableRawPointer { words + position * 4 }
-        var word: IndexWord { IndexWord(bits: RelaxedAtomics.load32(address)) }
+        var address: UnsafeMutableRawPointer { words + position * IndexWord.bytes }
+        var word: IndexWord { IndexWord.load(from: words, at: position) }
+
+        /// Returns whether none of the words at these positions points to anything.
+        func isEmpty(_ positions: Range<Int>) -> Bool {
+            positions.allSatisfy { IndexWord.load(from: words, at: $0).isEmpty }
+        }
 
         /// The range of positions that point to the same block as this location. Roots never share a block.
         var run: Range<Int> {
             guard parent != nil else {
                 return position..<position + 1
             }
-            let bits = word.bits
+            let block = word
             var first = position
             var end = position + 1
-            while first > 0, RelaxedAtomics.load32(words + (first - 1) * 4) == bits {
+            while first > 0, IndexWord.load(from: words, at: first - 1) == block {
                 first -= 1
             }
-            while end < count, RelaxedAtomics.load32(words + end * 4) == bits {
+            while end < count, IndexWord.load(from: words, at: end) == block {
                 end += 1
             }
             return first..<end
         }
     }
 
+    private func rootPosition(_ hash: UInt32) -> Int {
+        Int(hash &>> rootShift) &- firstRoot
+    }
+
+    func rootLocation(_ hash: UInt32) -> Location {
+        Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: rootPosition(hash), shift: rootShift)
+    }
+
+    /// Returns the location of the pointer to a hash's block.
     func location(_ hash: UInt32) -> Location {
-        let first = Int(hash &>> rootShift) &- firstRoot
-        var location = Location(words: UnsafeMutableRawPointer(roots), parent: nil, count: rootCount, position: first, shift: rootShift)
-        while case let word = location.word, word.isDirectory {
+        var location = rootLocation(hash)
+        while true {
+            let word = location.word
+            guard word.isDirectory else { return location }
             location = childLocation(word, location, hash)
         }
-        return location
     }
 
     /// Returns the location for a hash inside the directory that `location` points to.
     func childLocation(_ directory: IndexWord, _ location: Location, _ hash: UInt32) -> Location {
         let shift = location.shift &- UInt32(directory.depth)
-        let position = Int(hash &>> shift) & ((1 &<< directory.depth) &- 1)
         return Location(
             words: address(directory.offset),
             parent: location.address,
-            count: 1 << directory.depth,
-            position: position,
+            count: directory.wordCount,
+            position: directory.position(of: hash, shift: shift),
             shift: shift
         )
     }
 
     /// Returns the end (exclusive) of the range of hashes that share a block with `hash`. This also works for a range without a block.
     func end(of location: Location, _ hash: UInt32) -> UInt64 {
-        let distance = UInt64(location.run.upperBound - location.position) << UInt64(location.shift)
-        return ((UInt64(hash) >> UInt64(location.shift)) << UInt64(location.shift)) + distance
+        let shift = UInt64(location.shift)
+        let wordStart = (UInt64(hash) >> shift) << shift
+        let wordsLeft = UInt64(location.run.upperBound - location.position)
+        return wordStart + (wordsLeft << shift)
     }
 
-    var hashes: Range<UInt64> { UInt64(firstRoot) << UInt64(rootShift)..<UInt64(firstRoot + rootCount) << UInt64(rootShift) }
+    /// The range of stored hashes that belong to this shard.
+    var hashes: Range<UInt64> {
+        let start = UInt64(firstRoot) << rootShift
+        let end = UInt64(firstRoot + rootCount) << rootShift
+        return start..<end
+    }
 
+    /// Returns the block for a hash, or ``IndexWord/empty`` if there is none.
     @inline(__always)
     func block(_ hash: UInt32) -> IndexWord {
-        var word = IndexWord(bits: RelaxedAtomics.load32(UnsafeMutableRawPointer(roots + (Int(hash &>> rootShift) &- firstRoot))))
+        var word = IndexWord.load(from: roots, at: rootPosition(hash))
         var shift = rootShift
         while word.isDirectory {
             shift &-= UInt32(truncatingIfNeeded: word.depth)
-            let position = Int(hash &>> shift) & ((1 &<< word.depth) &- 1)
-            word = IndexWord(bits: RelaxedAtomics.load32(address(word.offset) + position &* 4))
+            word = IndexWord.load(from: address(word.offset), at: word.position(of: hash, shift: shift))
         }
         return word
     }
@@ -123,18 +146,18 @@ struct ShardIndex {
         var number = Self.line(hash, lines)
         for _ in 0..<min(lines, Self.probeMax) {
             let line = line(block, number)
-            var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
+            var (candidates, overflow) = line.matches(IndexLine.tag(of: hash))
             while candidates != 0 {
                 let handle = line.handle(candidates.trailingZeroBitCount)
                 if matches(handle) {
                     return handle
                 }
-                candidates &= candidates &- 1
+                candidates.clearLowestBit()
             }
             if overflow == 0 {
                 return 0
             }
-            number = number &+ 1 == lines ? 0 : number &+ 1
+            number = block.line(after: number)
         }
         return 0
     }
@@ -157,7 +180,7 @@ struct ShardIndex {
             if line(block, number).count < IndexLine.capacity {
                 return true
             }
-            number = number + 1 == block.lines ? 0 : number + 1
+            number = block.line(after: number)
         }
         return false
     }
@@ -172,15 +195,17 @@ struct ShardIndex {
         let first = Self.line(hash, block.lines)
         var number = first
         for _ in 0..<min(block.lines, Self.probeMax) {
-            if line(block, number).insert(UInt8(truncatingIfNeeded: hash), handle) {
+            let isInserted = line(block, number).insert(IndexLine.tag(of: hash), handle)
+            if isInserted {
+                // Tell lookups to continue past the lines that were full.
                 var passed = first
                 while passed != number {
                     line(block, passed).overflow += 1
-                    passed = passed + 1 == block.lines ? 0 : passed + 1
+                    passed = block.line(after: passed)
                 }
                 return true
             }
-            number = number + 1 == block.lines ? 0 : number + 1
+            number = block.line(after: number)
         }
         return false
     }
@@ -199,7 +224,7 @@ struct ShardIndex {
         var passed = Self.line(hash, block.lines)
         while passed != number {
             line(block, passed).overflow -= 1
-            passed = passed + 1 == block.lines ? 0 : passed + 1
+            passed = block.line(after: passed)
         }
         return line(block, number).count <= IndexLine.capacity / 4
     }
@@ -207,7 +232,8 @@ struct ShardIndex {
     func moved(_ hash: UInt32, from old: UInt32, to new: UInt32) {
         let block = block(hash)
         guard let (number, position) = locate(hash, old, block) else {
-            return assertionFailure("an entry is not in the index")
+            assertionFailure("an entry is not in the index")
+            return
         }
         line(block, number).setHandle(position, new)
     }
@@ -216,14 +242,14 @@ struct ShardIndex {
         guard !block.isEmpty else { return nil }
         var number = Self.line(hash, block.lines)
         for _ in 0..<min(block.lines, Self.probeMax) {
-            var candidates = line(block, number).matches(UInt8(truncatingIfNeeded: hash)).positions
+            var candidates = line(block, number).matches(IndexLine.tag(of: hash)).positions
             while candidates != 0 {
                 if line(block, number).handle(candidates.trailingZeroBitCount) == handle {
                     return (number, candidates.trailingZeroBitCount)
                 }
-                candidates &= candidates - 1
+                candidates.clearLowestBit()
             }
-            number = number + 1 == block.lines ? 0 : number + 1
+            number = block.line(after: number)
         }
         return nil
     }
@@ -236,7 +262,7 @@ struct ShardIndex {
             var candidates = line.occupied
             while candidates != 0 {
                 body(line.handle(candidates.trailingZeroBitCount))
-                candidates &= candidates &- 1
+                candidates.clearLowestBit()
             }
         }
     }
@@ -270,7 +296,8 @@ struct ShardIndex {
         } else {
             withHandles(in: location.word, where: { entries[$0].hash >= hash && entries[$0].slot == slot }, body)
         }
-        return Int(next >> 18) == slot ? UInt32(truncatingIfNeeded: next) : nil
+        guard StoredHash.slot(at: next) == slot else { return nil }
+        return UInt32(truncatingIfNeeded: next)
     }
 
     func count(_ block: IndexWord) -> Int {
@@ -291,9 +318,9 @@ struct ShardIndex {
                 if lowest == 0 || entries[handle].stamp < entries[lowest].stamp {
                     lowest = handle
                 }
-                candidates &= candidates - 1
+                candidates.clearLowestBit()
             }
-            number = number + 1 == block.lines ? 0 : number + 1
+            number = block.line(after: number)
         }
         return lowest
     }

@@ -27,95 +27,101 @@ struct StoreReader: @unchecked Sendable {  // The memory behind the pointers is 
 
     /// Looks up a key. Each candidate entry's key and value are copied to `buffer`, and `key` is then compared with the copy.
     @inline(__always)
-    func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, _ buffer: UnsafeMutableRawPointer) -> OptimisticRead {
-        let hash = UInt32(truncatingIfNeeded: id.hash &>> 32)
+    func find(_ id: KeyID, _ key: UnsafeRawBufferPointer, into buffer: UnsafeMutableRawPointer) -> OptimisticRead {
+        let hash = id.storedHash
         let end = arena.pointee.readableEnd
-        guard let block = block(hash, end) else {
+        guard let block = block(hash, end: end) else {
             return OptimisticRead(outcome: .miss)
         }
-        let lines = block.lines
-        var number = ShardIndex.line(hash, lines)
+
+        var number = ShardIndex.line(hash, block.lines)
         for _ in 0..<ShardIndex.probeMax {
             let line = IndexLine(address: base + block.offset + number &* IndexLine.bytes)
-            var (candidates, overflow) = line.matches(UInt8(truncatingIfNeeded: hash))
+            let matches = line.matches(IndexLine.tag(of: hash))
+            var candidates = matches.positions
             while candidates != 0 {
-                let found = readEntry(line.handle(candidates.trailingZeroBitCount), hash, id.cache.value, key, buffer, end)
-                if case .miss = found.outcome {
-                    candidates &= candidates &- 1
-                } else {
-                    return found
-                }
+                let handle = line.handle(candidates.trailingZeroBitCount)
+                let read = readEntry(handle, id: id, key: key, into: buffer, end: end)
+                guard case .miss = read.outcome else { return read }
+                candidates.clearLowestBit()
             }
-            if overflow == 0 {
+            if matches.overflow == 0 {
                 break
             }
-            number = number &+ 1 == lines ? 0 : number &+ 1
+            number = block.line(after: number)
         }
         return OptimisticRead(outcome: .miss)
     }
 
+    /// Returns the index block for a stored hash, or `nil` if there is none. `end` is the arena's ``Arena/readableEnd``.
     @inline(__always)
-    func block(_ hash: UInt32, _ end: Int) -> IndexWord? {
-        var word = IndexWord(bits: RelaxedAtomics.load32(UnsafeRawPointer(roots + Int(hash &>> rootShift))))
+    func block(_ hash: UInt32, end: Int) -> IndexWord? {
+        let root = roots + Int(hash &>> rootShift)
+        var word = IndexWord.load(from: root)
         var shift = rootShift
         while word.isDirectory {
             let depth = UInt32(truncatingIfNeeded: word.depth)
-            guard depth <= shift, Arena.contains(word.offset, 4 &<< word.depth, end) else { return nil }
+            guard depth <= shift else { return nil }
+            guard Arena.contains(word.offset, bytes: word.wordCount &* IndexWord.bytes, end: end) else { return nil }
             shift &-= depth
-            word = IndexWord(bits: RelaxedAtomics.load32(base + word.offset + (Int(hash &>> shift) & ((1 &<< word.depth) &- 1)) &* 4))
+            word = IndexWord.load(from: base + word.offset, at: word.position(of: hash, shift: shift))
         }
-        guard !word.isEmpty, Arena.contains(word.offset, word.lines &* IndexLine.bytes, end) else { return nil }
+        guard !word.isEmpty else { return nil }
+        guard Arena.contains(word.offset, bytes: word.lines &* IndexLine.bytes, end: end) else { return nil }
         return word
     }
 
+    /// Copies an entry's header and chunk, and checks whether they belong to the key. The header is read in whole words.
     @inline(__always)
     private func readEntry(
         _ handle: UInt32,
-        _ hash: UInt32,
-        _ cache: UInt16,
-        _ key: UnsafeRawBufferPointer,
-        _ buffer: UnsafeMutableRawPointer,
-        _ end: Int
+        id: KeyID,
+        key: UnsafeRawBufferPointer,
+        into buffer: UnsafeMutableRawPointer,
+        end: Int
     ) -> OptimisticRead {
-        guard Arena.contains(Int(handle) &* 16, EntryRef.bytes, end) else {
+        let offset = EntryMemory.offset(of: handle)
+        guard Arena.contains(offset, bytes: EntryRef.bytes, end: end) else {
             return OptimisticRead(outcome: .miss)
         }
-        let address = base + Int(handle) &* 16
-        let head = RelaxedAtomics.load(address)
-        let lastWord = RelaxedAtomics.load(address + 24)
-        let tail = UInt32(truncatingIfNeeded: lastWord &>> 32)
-        guard UInt32(truncatingIfNeeded: head) == hash, UInt16(truncatingIfNeeded: tail) == cache else {
+        let entry = EntryRef(address: base + offset)
+        let (hash, chunkItem) = entry.loadHashAndChunk()
+        let (origin, status) = entry.loadOriginAndStatus()
+        guard hash == id.storedHash, status.cache == id.cache.value else {
             return OptimisticRead(outcome: .miss)
         }
-        let lengths = RelaxedAtomics.load(address + 8)
-        let valueBytes = UInt32(truncatingIfNeeded: lengths)
-        let total = ChunkLayout.header &+ key.count &+ Int(valueBytes)
-        guard total <= ByteStore.optimisticReadBytesMax, !EntryRef.State(bits: UInt8(truncatingIfNeeded: tail &>> 16)).isChain else {
+
+        // The length is not masked, so the flags of a tagged or absent value make that value look too long.
+        let (length, expiry) = entry.loadLengthAndExpiry()
+        let chunkBytes = ChunkLayout.header &+ key.count &+ Int(length)
+        guard chunkBytes <= ByteStore.optimisticReadBytesMax, !status.state.isChain else {
             return OptimisticRead(outcome: .needsLock)
         }
-        let chunk = Int(head &>> 32) &* 8
-        guard Arena.contains(chunk, (total &+ 7) & ~7, end) else {
+        let wordBytes = RelaxedAtomics.wordBytes
+        let chunkOffset = Slab.offset(of: chunkItem)
+        guard Arena.contains(chunkOffset, bytes: chunkBytes.aligned(to: wordBytes), end: end) else {
             return OptimisticRead(outcome: .needsLock)
         }
-        let first = RelaxedAtomics.load(base + chunk)
-        guard Int(first & 0xFFFF) == key.count else {
+
+        let chunk = base + chunkOffset
+        let firstWord = RelaxedAtomics.load(chunk)
+        guard ChunkLayout.keyBytes(inFirstWord: firstWord) == key.count else {
             return OptimisticRead(outcome: .miss)
         }
-        RelaxedAtomics.store(buffer, first)
-        RelaxedAtomics.copy(to: buffer + 8, from: base + chunk + 8, bytes: total &- 8)
-        if let start = key.baseAddress {
-            guard KeyBytes.areEqual(UnsafeRawPointer(buffer + ChunkLayout.header), start, key.count) else {
-                return OptimisticRead(outcome: .miss)
-            }
+        RelaxedAtomics.store(buffer, firstWord)
+        RelaxedAtomics.copy(to: buffer + wordBytes, from: chunk + wordBytes, bytes: chunkBytes &- wordBytes)
+        if let start = key.baseAddress, !KeyBytes.areEqual(buffer + ChunkLayout.header, start, count: key.count) {
+            return OptimisticRead(outcome: .miss)
         }
+
         return OptimisticRead(
             outcome: .hit,
             handle: handle,
-            valueBytes: valueBytes,
-            expiry: UInt32(truncatingIfNeeded: lengths &>> 32),
-            clock: RelaxedAtomics.load(address + 16),
-            origin: UInt32(truncatingIfNeeded: lastWord),
-            tail: tail
+            valueBytes: length,
+            expiry: expiry,
+            clock: entry.clock,
+            origin: origin,
+            status: status
         )
     }
 }

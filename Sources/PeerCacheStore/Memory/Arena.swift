@@ -50,7 +50,7 @@ struct Arena: ~Copyable {
         guard let memory = source.reserve(pages * Self.pageBytes) else { return nil }
         let recordBytes = (pages + 1) * MemoryLayout<PageRecord>.stride
         let unitBytes = unitPages > 1 ? pages / unitPages : 0
-        let tableBytes = (recordBytes + unitBytes + 4095) & ~4095
+        let tableBytes = (recordBytes + unitBytes).aligned(to: PageSource.pageBytesMin)
         guard let recordMemory = source.reserve(tableBytes) else {
             source.release(memory)
             return nil
@@ -83,12 +83,28 @@ struct Arena: ~Copyable {
 
     /// Returns whether it is safe to read `bytes` bytes at an offset that may be stale.
     @inline(__always)
-    static func contains(_ offset: Int, _ bytes: Int, _ end: Int) -> Bool {
+    static func contains(_ offset: Int, bytes: Int, end: Int) -> Bool {
         offset >= pageBytes && offset &+ bytes <= end
     }
 
     /// The number of free pages in the pool, and the total number of pages charged to the budget.
-    var pageCounts: (free: Int, counted: Int) { pool.withLock { ($0.freeCount, $0.committed - $0.decommittedCount) } }
+    var pageCounts: (free: Int, counted: Int) {
+        pool.withLock { pool in
+            (free: pool.freeCount, counted: pool.committed - pool.decommittedCount)
+        }
+    }
+
+    /// Whether an extent is large enough for huge pages. Smaller extents never use them.
+    private var usesHugePages: Bool { extentPages * Self.pageBytes >= PageSource.alignment }
+    private var unitCharge: Int { unitPages * Self.pageCharge }
+
+    func address(ofPage page: Int) -> UnsafeMutableRawPointer {
+        base + page * Self.pageBytes
+    }
+
+    private func unit(of page: UInt32) -> Int {
+        (Int(page) - 1) / unitPages
+    }
 
     // MARK: Allocating and freeing pages
 
@@ -100,7 +116,10 @@ struct Arena: ~Copyable {
             if budget.isExceeded {
                 return UInt32(0)
             }
-            guard pool.freeCount > 0 || recommit(&pool, budget) || extend(&pool, budget) else { return 0 }
+            if pool.freeCount == 0 {
+                let didGrow = pool.decommitted != 0 ? recommit(&pool, budget) : extend(&pool, budget)
+                guard didGrow else { return 0 }
+            }
             return pop(&pool)
         }
         // A lock-free reader may still be reading the page's old contents. The fence ensures that a reader that sees any new contents also
@@ -114,14 +133,18 @@ struct Arena: ~Copyable {
         withPool { pool in
             pool.freeCount += 1
             guard unitPages > 1 else {
-                return records.link(page, to: &pool.freeUnits)
+                records.link(page, to: &pool.freeUnits)
+                return
             }
-            let unit = (Int(page) - 1) / unitPages
-            let first = UInt32(unit * unitPages + 1)
+            let unit = unit(of: page)
             freeInUnit[unit] += 1
             guard freeInUnit[unit] == unitPages else {
-                return records.link(page, to: &pool.freePages)
+                records.link(page, to: &pool.freePages)
+                return
             }
+
+            // The whole unit is free now, so list it as a unit instead of as single pages.
+            let first = UInt32(unit * unitPages + 1)
             for other in first..<first + UInt32(unitPages) where other != page {
                 records.unlink(other, from: &pool.freePages)
             }
@@ -132,23 +155,25 @@ struct Arena: ~Copyable {
     /// Changes the pool under its lock, and keeps ``hasFreePage`` up to date.
     private func withPool<Result>(_ body: (inout Pool) -> Result) -> Result {
         pool.withLock { pool in
-            defer { hasFreePage.store(pool.freeCount > 0, ordering: .relaxed) }
-            return body(&pool)
+            let result = body(&pool)
+            hasFreePage.store(pool.freeCount > 0, ordering: .relaxed)
+            return result
         }
     }
 
+    /// Takes a free page from the pool. It prefers partly used units, so that whole units stay free and can be decommitted.
     private func pop(_ pool: inout Pool) -> UInt32 {
         pool.freeCount -= 1
         if pool.freePages != 0 {
             let page = pool.freePages
             records.unlink(page, from: &pool.freePages)
-            freeInUnit[(Int(page) - 1) / unitPages] -= 1
+            freeInUnit[unit(of: page)] -= 1
             return page
         }
         let first = pool.freeUnits
         records.unlink(first, from: &pool.freeUnits)
         if unitPages > 1 {
-            freeInUnit[(Int(first) - 1) / unitPages] = UInt8(unitPages - 1)
+            freeInUnit[unit(of: first)] = UInt8(unitPages - 1)
             for other in first + 1..<first + UInt32(unitPages) {
                 records.link(other, to: &pool.freePages)
             }
@@ -156,10 +181,11 @@ struct Arena: ~Copyable {
         return first
     }
 
+    /// Moves a decommitted unit back into the pool. There must be such a unit.
     private func recommit(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
-        guard pool.decommitted != 0, budget.reserve(unitPages * Self.pageCharge) else { return false }
+        guard budget.reserve(unitCharge) else { return false }
         guard source.recommit() else {
-            budget.release(unitPages * Self.pageCharge)
+            budget.release(unitCharge)
             return false
         }
         let unit = pool.decommitted
@@ -172,15 +198,16 @@ struct Arena: ~Copyable {
 
     /// Commits more pages. The arena grows in steps called *extents*. This commits as much of the current extent as the limit allows.
     private func extend(_ pool: inout Pool, _ budget: borrowing ByteBudget) -> Bool {
-        guard pool.decommitted == 0 else { return false }
         var pages = min(extentPages - pool.committed % extentPages, pagesMax - pool.committed)
         while pages > 0, !budget.reserve(pages * Self.pageCharge) {
-            pages = min(pages - 1, (budget.limit - budget.usedBytes) / Self.pageCharge) / unitPages * unitPages
+            let affordablePages = (budget.limit - budget.usedBytes) / Self.pageCharge
+            let units = min(pages - 1, affordablePages) / unitPages
+            pages = units * unitPages
         }
         guard pages > 0 else { return false }
+
         let first = pool.committed + 1
-        let isHuge = extentPages * Self.pageBytes >= PageSource.alignment
-        guard source.commit(base + first * Self.pageBytes, pages * Self.pageBytes, huge: isHuge) else {
+        guard source.commit(address(ofPage: first), pages * Self.pageBytes, huge: usesHugePages) else {
             budget.release(pages * Self.pageCharge)
             return false
         }
@@ -202,16 +229,16 @@ struct Arena: ~Copyable {
             while pool.freeUnits != 0, budget.usedBytes + bytes > budget.limit {
                 let page = pool.freeUnits
                 records.unlink(page, from: &pool.freeUnits)
-                if extentPages * Self.pageBytes >= PageSource.alignment {
-                    // Huge pages only have to be disabled in extents of 2 MiB. Smaller extents never use huge pages.
-                    let start = (Int(page) - 1) / extentPages * extentPages
-                    source.forbidHugePages(base + (start + 1) * Self.pageBytes, min(extentPages, pool.committed - start) * Self.pageBytes)
+                if usesHugePages {
+                    let pagesBeforeExtent = (Int(page) - 1) / extentPages * extentPages
+                    let pagesInExtent = min(extentPages, pool.committed - pagesBeforeExtent)
+                    source.forbidHugePages(address(ofPage: pagesBeforeExtent + 1), pagesInExtent * Self.pageBytes)
                 }
-                source.decommit(base + Int(page) * Self.pageBytes, unitPages * Self.pageBytes)
+                source.decommit(address(ofPage: Int(page)), unitPages * Self.pageBytes)
                 records.link(page, to: &pool.decommitted)
                 pool.freeCount -= unitPages
                 pool.decommittedCount += unitPages
-                budget.release(unitPages * Self.pageCharge)
+                budget.release(unitCharge)
                 trimmed += unitPages
             }
             return trimmed

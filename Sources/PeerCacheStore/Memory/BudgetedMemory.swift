@@ -11,7 +11,8 @@ struct BudgetedMemory: PolicyMemory {
     func allocateLines(bytes: Int) -> UnsafeMutableRawPointer? {
         if bytes == Arena.pageBytes {
             let page = arena.pointee.allocatePage(budget.pointee)
-            return page == 0 ? nil : arena.pointee.base + Int(page) * Arena.pageBytes
+            guard page != 0 else { return nil }
+            return arena.pointee.address(ofPage: Int(page))
         }
         return allocate(bytes: bytes)
     }
@@ -23,9 +24,11 @@ struct BudgetedMemory: PolicyMemory {
 
     func deallocateLines(_ memory: UnsafeMutableRawPointer, bytes: Int) {
         if bytes == Arena.pageBytes {
-            return arena.pointee.free(UInt32((memory - arena.pointee.base) / Arena.pageBytes))
+            let page = (memory - arena.pointee.base) / Arena.pageBytes
+            arena.pointee.free(UInt32(page))
+        } else {
+            deallocate(memory, bytes: bytes)
         }
-        deallocate(memory, bytes: bytes)
     }
 
     func deallocate(_ memory: UnsafeMutableRawPointer, bytes: Int) {

@@ -5,6 +5,12 @@ internal import Synchronization
 ///
 /// Relaxed atomics are sufficient, because no other memory is published through these counters.
 struct ByteBudget: ~Copyable {
+    /// One value may take an eighth of the limit, and all tombstones together may take 5 %.
+    private static let valueDivisor = 8
+    private static let tombstoneDivisor = 20
+    /// The part of an entry's length field that is kept in reserve for the value's tags.
+    private static let lengthReserve = 4096
+
     private let countedBytes = Atomic<Int>(0)
     private let limitBytes: Atomic<Int>
     /// The part of the total that is charged for tombstones.
@@ -22,9 +28,9 @@ struct ByteBudget: ~Copyable {
     }
 
     /// The size of the largest value that can be stored. This is `limit / 8`, unless that would overflow an entry's length field.
-    var valueBytesMax: Int { min(limit / 8, Int(EntryRef.contentBytesMax) - 4096) }
+    var valueBytesMax: Int { min(limit / Self.valueDivisor, Int(EntryRef.contentBytesMax) - Self.lengthReserve) }
 
-    var hasTooManyTombstones: Bool { tombstoneBytes.load(ordering: .relaxed) > limit / 20 }
+    var hasTooManyTombstones: Bool { tombstoneBytes.load(ordering: .relaxed) > limit / Self.tombstoneDivisor }
 
     var isExceeded: Bool { usedBytes > limit }
 

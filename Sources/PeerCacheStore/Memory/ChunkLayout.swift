@@ -5,24 +5,44 @@
 struct ChunkLayout {
     static let header = 2
     static let chainHeader = 8
+    /// The position of `next` in a chain's first chunk.
+    static let firstLinkOffset = 4
     static let pieceHeader = 4
+    /// The number of content bytes in a full piece.
     static let piecePart = SizeClass.chunkMax - pieceHeader
 
     var keyBytes: Int
     var contentBytes: Int
 
-    @inline(__always)
-    var isChain: Bool { Self.header + keyBytes + contentBytes > SizeClass.chunkMax }
+    /// Reads the key's length from an entry's first chunk. The caller must hold the shard's lock.
+    static func keyBytes(inChunkAt address: UnsafeRawPointer) -> Int {
+        Int(address.load(as: UInt16.self))
+    }
+
+    /// Extracts the key's length from the first word of an entry's first chunk.
+    static func keyBytes(inFirstWord word: UInt64) -> Int {
+        Int(UInt16(truncatingIfNeeded: word))
+    }
+
+    /// The size that a single chunk would need.
+    private var singleChunkBytes: Int { Self.header + keyBytes + contentBytes }
 
     @inline(__always)
-    var firstClass: UInt8 { isChain ? SizeClass.chunk(SizeClass.chunkMax) : SizeClass.chunk(Self.header + keyBytes + contentBytes) }
+    var isChain: Bool { singleChunkBytes > SizeClass.chunkMax }
+
+    @inline(__always)
+    var firstClass: UInt8 { SizeClass.chunk(min(singleChunkBytes, SizeClass.chunkMax)) }
 
     /// The number of content bytes in the first chunk.
     var firstPart: Int { isChain ? SizeClass.chunkMax - Self.chainHeader - keyBytes : contentBytes }
     /// The number of pieces after the first chunk.
     var pieces: Int { (contentBytes - firstPart + Self.piecePart - 1) / Self.piecePart }
     /// The size class of a chain's last piece.
-    var lastClass: UInt8 { SizeClass.chunk(contentBytes - firstPart - (pieces - 1) * Self.piecePart + Self.pieceHeader) }
+    var lastClass: UInt8 {
+        let fullPieces = pieces - 1
+        let lastPart = contentBytes - firstPart - fullPieces * Self.piecePart
+        return SizeClass.chunk(Self.pieceHeader + lastPart)
+    }
 
     @inline(__always)
     var charge: Int {

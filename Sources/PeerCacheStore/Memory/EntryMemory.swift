@@ -3,8 +3,25 @@ package struct EntryMemory: @unchecked Sendable {  // This is only an address. I
     /// The base address of the arena. It corresponds to handle 0, which is never a valid entry.
     let base: UnsafeMutableRawPointer
 
+    /// Headers are aligned to 16 bytes, so a handle counts in that unit. A slab item counts in units that are half as large.
+    private static let handleUnitBytes = 16
+    private static let itemsPerHandle: UInt32 = 2
+
     @inline(__always)
-    subscript(handle: UInt32) -> EntryRef { EntryRef(address: base + Int(handle) &* 16) }
+    subscript(handle: UInt32) -> EntryRef { EntryRef(address: base + Self.offset(of: handle)) }
+
+    /// Returns the position of an entry's header in the arena.
+    static func offset(of handle: UInt32) -> Int {
+        Int(handle) &* handleUnitBytes
+    }
+
+    static func handle(ofItem item: UInt32) -> UInt32 {
+        item / itemsPerHandle
+    }
+
+    static func item(ofHandle handle: UInt32) -> UInt32 {
+        handle &* itemsPerHandle
+    }
 }
 
 extension EntryMemory: PolicyEntries {
@@ -38,7 +55,8 @@ extension EntryMemory: PolicyEntries {
 
     @inline(__always) package func setState(_ handle: UInt32, _ bits: UInt8, mask: UInt8) {
         let entry = self[handle]
-        entry.state = EntryRef.State(bits: entry.state.bits & ~mask | bits & mask)
+        let otherBits = entry.state.bits & ~mask
+        entry.state = EntryRef.State(bits: otherBits | (bits & mask))
     }
 
     @inline(__always) package func era(_ handle: UInt32) -> UInt8 {

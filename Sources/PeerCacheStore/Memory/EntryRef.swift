@@ -9,14 +9,34 @@ struct EntryRef {
     /// Lock-free readers read only this many bytes from the start of the header.
     static let readableBytes = 32
 
-    //  0 hash UInt32 (the upper half), chunk UInt32 (offset / 8, or 0 if the entry is free)
-    //  8 contentBytes UInt32 (bit 31 marks an absent value, the next four encode the tag count), expiry UInt32 (valid if `expires`)
-    // 16 clock UInt64
-    // 24 origin UInt32, cache UInt16, state UInt8, era UInt8
-    // 32 newer UInt32, older UInt32 (links of the eviction list)
-    // 40 timerNext UInt32, timerPrevious UInt32 (links of the timer wheel)
+    /// The position of each field in the header, in bytes.
+    private enum Offset {
+        static let hash = 0
+        static let chunk = 4
+        static let length = 8
+        static let expiry = 12
+        static let clock = 16
+        static let origin = 24
+        static let status = 28
+        static let newer = 32
+        static let older = 36
+        static let timerNext = 40
+        static let timerPrevious = 44
+    }
+
+    /// The bytes charged for an entry's header and its share of the index, without its chunks.
+    static let headerCharge = 56
+
+    // The length field has the content's length in bits 0 to 26, the code for the number of tags in bits 27 to 30, and the absence flag in
+    // bit 31. The upper bits make a value look too long for a lock-free read, so the reader falls back to taking the lock.
+    static let contentBytesMax: UInt32 = 0x07FF_FFFF
+    static let tagCodeShift: UInt32 = 27
+    /// The length field of an entry that records an absent value.
+    static let absence: UInt32 = 0x8000_0000
+
     let address: UnsafeMutableRawPointer
 
+    /// The flags of an entry. The remaining bits belong to the eviction policy (see ``PolicyState``).
     struct State {
         var bits: UInt8
 
@@ -30,136 +50,196 @@ struct EntryRef {
 
         /// - Parameter policy: The ``PolicyState`` bits to preserve.
         init(isTombstone: Bool, isChain: Bool, expires: Bool, policy: UInt8) {
-            bits =
-                (isTombstone ? Self.tombstone : 0) | (isChain ? Self.chain : 0) | (expires ? Self.expiring : 0) | policy & PolicyState.all
+            bits = policy & PolicyState.all
+            if isTombstone {
+                bits |= Self.tombstone
+            }
+            if isChain {
+                bits |= Self.chain
+            }
+            if expires {
+                bits |= Self.expiring
+            }
         }
 
-        var isTombstone: Bool { bits & Self.tombstone != 0 }
-        var isChain: Bool { bits & Self.chain != 0 }
-        var expires: Bool { bits & Self.expiring != 0 }
+        var isTombstone: Bool { (bits & Self.tombstone) != 0 }
+        var isChain: Bool { (bits & Self.chain) != 0 }
+        var expires: Bool { (bits & Self.expiring) != 0 }
     }
 
+    /// The cache index, the state and the era of last use (see ``EraClock``), packed so that one atomic access covers them all.
+    struct Status {
+        private static let stateShift: UInt32 = 16
+        private static let eraShift: UInt32 = 24
+
+        private(set) var bits: UInt32
+
+        init(bits: UInt32) {
+            self.bits = bits
+        }
+
+        init(cache: UInt16, state: State, era: UInt8) {
+            bits = UInt32(cache) | (UInt32(state.bits) &<< Self.stateShift) | (UInt32(era) &<< Self.eraShift)
+        }
+
+        var cache: UInt16 { UInt16(truncatingIfNeeded: bits) }
+
+        var state: State {
+            get { State(bits: UInt8(truncatingIfNeeded: bits &>> Self.stateShift)) }
+            set { bits.setByte(newValue.bits, shift: Self.stateShift) }
+        }
+
+        var era: UInt8 {
+            get { UInt8(truncatingIfNeeded: bits &>> Self.eraShift) }
+            set { bits.setByte(newValue, shift: Self.eraShift) }
+        }
+    }
+
+    // MARK: Fields
+
+    /// The key's ``StoredHash``.
     var hash: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.hash) }
     }
 
+    /// The slab item of the first chunk, or 0 if the entry is free.
     var chunk: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 4) }
-        nonmutating set { RelaxedAtomics.store32(address + 4, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.chunk) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.chunk, newValue) }
     }
+
+    private var length: UInt32 { RelaxedAtomics.load32(address + Offset.length) }
 
     /// The combined length of the tags and the value.
     var contentBytes: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.contentBytesMax }
+        @inline(__always) get { length & Self.contentBytesMax }
     }
 
-    static let contentBytesMax: UInt32 = 1 << 27 - 1
-
-    /// The number of tags, including padding. The count is encoded in the upper bits of the length field. These bits make a tagged value
-    /// look too long for a lock-free read, so the reader falls back to taking the lock.
+    /// The number of tags, including padding.
     var tagCount: UInt8 {
-        @inline(__always) get { UInt8(truncatingIfNeeded: ValueTags.length(ofCode: RelaxedAtomics.load32(address + 8) &>> 27 & 15)) }
+        @inline(__always) get {
+            let code = (length &>> Self.tagCodeShift) & ValueTags.codeMax
+            return UInt8(truncatingIfNeeded: ValueTags.length(ofCode: code))
+        }
     }
 
-    /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value. The flag is the
-    /// top bit of the length field, so lock-free readers take the lock for these entries too.
+    /// Whether the entry records that the loader found no value. Such an entry has no content and is evicted like a value.
     var isAbsence: Bool {
-        @inline(__always) get { RelaxedAtomics.load32(address + 8) & Self.absence != 0 }
+        @inline(__always) get { (length & Self.absence) != 0 }
     }
 
-    /// The length field of an entry that records an absent value.
-    static let absence: UInt32 = 1 << 31
-
+    /// The tick at which the entry expires. It is only valid if ``State/expires`` is set.
     var expiry: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 12) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.expiry) }
     }
 
     var clock: UInt64 {
-        @inline(__always) get { RelaxedAtomics.load(address + 16) }
+        @inline(__always) get { RelaxedAtomics.load(address + Offset.clock) }
     }
 
     var origin: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 24) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.origin) }
     }
 
-    /// The cache index, the state and the time of last use (see ``EraClock``), packed into one word.
-    private var tail: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 28) }
-        nonmutating set { RelaxedAtomics.store32(address + 28, newValue) }
+    private var status: Status {
+        @inline(__always) get { Status(bits: RelaxedAtomics.load32(address + Offset.status)) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.status, newValue.bits) }
     }
 
     var cache: UInt16 {
-        @inline(__always) get { UInt16(truncatingIfNeeded: tail) }
+        @inline(__always) get { status.cache }
     }
 
     var state: State {
-        @inline(__always) get { State(bits: UInt8(truncatingIfNeeded: tail &>> 16)) }
-        nonmutating set { tail = tail & 0xFF00_FFFF | UInt32(newValue.bits) << 16 }
+        @inline(__always) get { status.state }
+        nonmutating set { status.state = newValue }
     }
 
     var era: UInt8 {
-        @inline(__always) get { UInt8(truncatingIfNeeded: tail &>> 24) }
-        nonmutating set { tail = tail & 0x00FF_FFFF | UInt32(newValue) << 24 }
+        @inline(__always) get { status.era }
+        nonmutating set { status.era = newValue }
     }
 
+    // MARK: Links of the eviction list and the timer wheel
+
     var newer: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 32) }
-        nonmutating set { RelaxedAtomics.store32(address + 32, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.newer) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.newer, newValue) }
     }
 
     var older: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 36) }
-        nonmutating set { RelaxedAtomics.store32(address + 36, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.older) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.older, newValue) }
     }
 
     var timerNext: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 40) }
-        nonmutating set { RelaxedAtomics.store32(address + 40, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.timerNext) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.timerNext, newValue) }
     }
 
     var timerPrevious: UInt32 {
-        @inline(__always) get { RelaxedAtomics.load32(address + 44) }
-        nonmutating set { RelaxedAtomics.store32(address + 44, newValue) }
+        @inline(__always) get { RelaxedAtomics.load32(address + Offset.timerPrevious) }
+        nonmutating set { RelaxedAtomics.store32(address + Offset.timerPrevious, newValue) }
+    }
+
+    // MARK: Access for lock-free readers, who load two fields at a time
+
+    func loadHashAndChunk() -> (hash: UInt32, chunk: UInt32) {
+        loadPair(at: Offset.hash)
+    }
+
+    func loadLengthAndExpiry() -> (length: UInt32, expiry: UInt32) {
+        loadPair(at: Offset.length)
+    }
+
+    func loadOriginAndStatus() -> (origin: UInt32, status: Status) {
+        let (origin, status) = loadPair(at: Offset.origin)
+        return (origin, Status(bits: status))
+    }
+
+    private func loadPair(at offset: Int) -> (UInt32, UInt32) {
+        let word = RelaxedAtomics.load(address + offset)
+        return (UInt32(truncatingIfNeeded: word), UInt32(truncatingIfNeeded: word &>> 32))
     }
 
     /// Writes all fields that lock-free readers read. `length` is encoded as in ``WriteRequest/length``.
     @inline(__always)
-    func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: UInt32, stamp: Stamp, cache: UInt16, state: State, era: UInt8) {
-        RelaxedAtomics.store32(address, hash)
-        RelaxedAtomics.store32(address + 4, chunk)
-        RelaxedAtomics.store32(address + 8, length)
-        RelaxedAtomics.store32(address + 12, expiry)
-        RelaxedAtomics.store(address + 16, stamp.clock)
-        RelaxedAtomics.store32(address + 24, stamp.origin)
-        RelaxedAtomics.store32(address + 28, UInt32(cache) | UInt32(state.bits) << 16 | UInt32(era) << 24)
+    func publish(hash: UInt32, chunk: UInt32, length: UInt32, expiry: UInt32, stamp: Stamp, status: Status) {
+        RelaxedAtomics.store32(address + Offset.hash, hash)
+        RelaxedAtomics.store32(address + Offset.chunk, chunk)
+        RelaxedAtomics.store32(address + Offset.length, length)
+        RelaxedAtomics.store32(address + Offset.expiry, expiry)
+        RelaxedAtomics.store(address + Offset.clock, stamp.clock)
+        RelaxedAtomics.store32(address + Offset.origin, stamp.origin)
+        RelaxedAtomics.store32(address + Offset.status, status.bits)
     }
+
+    // MARK: Derived values
 
     var stamp: Stamp { Stamp(clock: clock, origin: origin) }
     /// The key's ID. The lower half of its hash is zero, because the store does not keep it.
-    var id: KeyID { KeyID(hash: UInt64(hash) << 32, cache: CacheIndex(cache)) }
-    var slot: Int { Int(hash >> 18) }
+    var id: KeyID { KeyID(hash: StoredHash.widened(hash), cache: CacheIndex(cache)) }
+    var slot: Int { StoredHash.slot(at: UInt64(hash)) }
 
     var info: EntryInfo {
         let tagCount = tagCount
-        var info = EntryInfo(
+        let tagBytes = Int(tagCount) &* ValueTags.tagBytes
+        return EntryInfo(
             stamp: stamp,
             expiry: state.expires ? Tick(expiry) : nil,
-            valueBytes: Int(contentBytes) &- Int(tagCount) &* ValueTags.tagBytes,
+            valueBytes: Int(contentBytes) &- tagBytes,
             isTombstone: state.isTombstone || isAbsence,
-            isAbsence: isAbsence
+            isAbsence: isAbsence,
+            tagCount: tagCount
         )
-        info.tagCount = tagCount
-        return info
     }
-
-    /// The bytes charged for an entry's header and its share of the index, without its chunks.
-    static let headerCharge = 56
 
     /// Returns the bytes charged for the entry, including its chunks. `base` is the base address of the arena.
     @inline(__always)
     func charge(_ base: UnsafeMutableRawPointer) -> Int {
-        let keyBytes = Int((base + Int(chunk) &* 8).load(as: UInt16.self))
-        return Self.headerCharge &+ ChunkLayout(keyBytes: keyBytes, contentBytes: Int(contentBytes)).charge
+        let keyBytes = ChunkLayout.keyBytes(inChunkAt: base + Slab.offset(of: chunk))
+        let layout = ChunkLayout(keyBytes: keyBytes, contentBytes: Int(contentBytes))
+        return Self.headerCharge &+ layout.charge
     }
 
     @inline(__always)

@@ -2,10 +2,16 @@
 enum MallocSize {
     /// For allocations of at least this size, glibc maps separate pages.
     private static let mappedBytes = 128 << 10
+    private static let headerBytes = 16
+    private static let alignment = 16
+    private static let bytesMin = 32
 
-    /// Adds a 16-byte header and rounds up to a multiple of 16, with a minimum of 32. Large allocations are rounded up to whole pages.
+    /// Adds the allocator's header and padding. Large allocations are rounded up to whole pages.
     static func charge(_ bytes: Int) -> Int {
-        let withHeader = bytes + 16
-        return bytes >= mappedBytes ? (withHeader + 4095) & ~4095 : max(32, (withHeader + 15) & ~15)
+        let withHeader = bytes + headerBytes
+        if bytes >= mappedBytes {
+            return withHeader.aligned(to: PageSource.pageBytesMin)
+        }
+        return max(bytesMin, withHeader.aligned(to: alignment))
     }
 }

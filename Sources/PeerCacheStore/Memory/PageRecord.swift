@@ -3,12 +3,15 @@ struct PageRecord {
     /// The page's neighbours in a list, or zero at either end. The list belongs to a size class, the pool or the decommitted pages.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// The first item in the page's free list, as `offsetInPage / 8`, or ``none`` if that list is empty. Never-used items are not listed.
+    /// The first item in the page's free list, as `offsetInPage / Slab.unitBytes`, or ``none`` if that list is empty. Never-used items are
+    /// not listed.
     var free: UInt16 = 0
+    /// The number of items that are allocated now.
     var used: UInt16 = 0
     /// The number of distinct items that have been allocated since the shard took the page.
     var highWaterMark: UInt16 = 0
     var sizeClass: UInt8 = 0
+    /// Whether a compaction is moving the page's items out. No item is allocated in a closed page.
     var isClosed = false
 
     static let none = UInt16.max

@@ -20,7 +20,10 @@ package final class PageSource: Sendable {
         fileprivate var rawBytes: Int
     }
 
+    /// The size of a huge page. Reservations are aligned to it.
     static let alignment = 2 << 20
+    /// The smallest page size of any supported system.
+    static let pageBytesMin = 4096
 
     /// The system's page size, usually 4 KiB, but 16 or 64 KiB on some arm64 machines. Only whole pages can be decommitted.
     let pageBytes: Int
@@ -32,7 +35,7 @@ package final class PageSource: Sendable {
     ///   - pageBytes: For tests, a page size to simulate. It must be a multiple of the system's page size.
     package init(failingRequest: Int? = nil, pageBytes: Int? = nil) {
         self.failingRequest = failingRequest
-        self.pageBytes = pageBytes ?? max(4096, Int(sysconf(Int32(_SC_PAGESIZE))))
+        self.pageBytes = pageBytes ?? max(Self.pageBytesMin, Int(sysconf(Int32(_SC_PAGESIZE))))
     }
 
     /// The number of requests so far. Tests use it to choose a request that should fail.
@@ -44,12 +47,14 @@ package final class PageSource: Sendable {
 
     /// Reserves address space, aligned to 2 MiB, without committing memory.
     func reserve(_ bytes: Int) -> Reservation? {
-        let rawBytes = bytes + Self.alignment
-        guard !shouldFail(), let raw = mmap(nil, rawBytes, PROT_NONE, MAP_PRIVATE | Self.anonymous, -1, 0), raw != MAP_FAILED else {
+        if shouldFail() {
             return nil
         }
-        let aligned = (UInt(bitPattern: raw) + UInt(Self.alignment) - 1) & ~(UInt(Self.alignment) - 1)
-        return Reservation(base: raw + Int(aligned - UInt(bitPattern: raw)), raw: raw, rawBytes: rawBytes)
+        let rawBytes = bytes + Self.alignment
+        guard let raw = mmap(nil, rawBytes, PROT_NONE, MAP_PRIVATE | Self.anonymous, -1, 0), raw != MAP_FAILED else { return nil }
+        let address = Int(bitPattern: raw)
+        let padding = address.aligned(to: Self.alignment) - address
+        return Reservation(base: raw + padding, raw: raw, rawBytes: rawBytes)
     }
 
     func release(_ reservation: Reservation) {
@@ -58,7 +63,9 @@ package final class PageSource: Sendable {
 
     /// Makes a range writable and zero-filled. Returns `false` if the system is out of memory.
     func commit(_ start: UnsafeMutableRawPointer, _ bytes: Int, huge: Bool = false) -> Bool {
-        guard !shouldFail(), isPageStart(start), mprotect(start, bytes, PROT_READ | PROT_WRITE) == 0 else { return false }
+        guard !shouldFail(), isPageStart(start) else { return false }
+        let status = mprotect(start, bytes, PROT_READ | PROT_WRITE)
+        guard status == 0 else { return false }
         #if os(Linux)
         if huge {
             madvise(start, bytes, MADV_HUGEPAGE)
@@ -82,7 +89,7 @@ package final class PageSource: Sendable {
     /// Returns a range's memory to the system. The range stays readable. `start` must be page-aligned. `bytes` is rounded up to full pages.
     func decommit(_ start: UnsafeMutableRawPointer, _ bytes: Int) {
         guard isPageStart(start) else { return }
-        let bytes = (bytes + pageBytes - 1) & ~(pageBytes - 1)
+        let bytes = bytes.aligned(to: pageBytes)
         #if os(Linux)
         madvise(start, bytes, MADV_DONTNEED)
         #else
@@ -92,7 +99,7 @@ package final class PageSource: Sendable {
 
     /// Returns whether an address is page-aligned, which the system calls require.
     private func isPageStart(_ address: UnsafeMutableRawPointer) -> Bool {
-        UInt(bitPattern: address) & UInt(pageBytes - 1) == 0
+        (Int(bitPattern: address) & (pageBytes - 1)) == 0
     }
 
     #if canImport(Darwin)

@@ -3,6 +3,8 @@ internal import Synchronization
 /// Relaxed atomic loads and stores on the store's memory, which compile to plain moves on x86-64 and arm64. Lock-free readers race with
 /// writers, so every word that a reader can reach must be written through this type.
 enum RelaxedAtomics {
+    static let wordBytes = 8
+
     @inline(__always)
     static func load(_ address: UnsafeRawPointer) -> UInt64 {
         address.assumingMemoryBound(to: Atomic<UInt64>.self).pointee.load(ordering: .relaxed)
@@ -29,7 +31,7 @@ enum RelaxedAtomics {
         var offset = 0
         while offset < bytes {
             store(target + offset, load(source + offset))
-            offset &+= 8
+            offset &+= wordBytes
         }
     }
 }

@@ -1,18 +1,20 @@
 internal import PeerCacheCore
 
+/// Allocates, fills, reads and frees the chunks that hold keys and values (see ``ChunkLayout``).
 extension Shard {
     // MARK: Reading, under the lock
 
     @inline(__always)
     func key(_ entry: EntryRef) -> UnsafeRawBufferPointer {
         let chunk = slab.address(entry.chunk)
-        let length = Int(chunk.load(as: UInt16.self))
-        return UnsafeRawBufferPointer(start: chunk + (entry.state.isChain ? ChunkLayout.chainHeader : ChunkLayout.header), count: length)
+        let header = entry.state.isChain ? ChunkLayout.chainHeader : ChunkLayout.header
+        return UnsafeRawBufferPointer(start: chunk + header, count: ChunkLayout.keyBytes(inChunkAt: chunk))
     }
 
     @inline(__always)
     func layout(_ entry: EntryRef) -> ChunkLayout {
-        ChunkLayout(keyBytes: Int(slab.address(entry.chunk).load(as: UInt16.self)), contentBytes: Int(entry.contentBytes))
+        let keyBytes = ChunkLayout.keyBytes(inChunkAt: slab.address(entry.chunk))
+        return ChunkLayout(keyBytes: keyBytes, contentBytes: Int(entry.contentBytes))
     }
 
     /// Returns the tags and the value, or `nil` if they are split over a chain of chunks.
@@ -22,26 +24,44 @@ extension Shard {
             return nil
         }
         let chunk = slab.address(entry.chunk)
-        return UnsafeRawBufferPointer(start: chunk + ChunkLayout.header + Int(chunk.load(as: UInt16.self)), count: Int(entry.contentBytes))
+        let start = chunk + ChunkLayout.header + ChunkLayout.keyBytes(inChunkAt: chunk)
+        return UnsafeRawBufferPointer(start: start, count: Int(entry.contentBytes))
+    }
+
+    /// Calls `body` with `range` of an entry's content. If the content is split over a chain, it is first copied to temporary memory.
+    func withContent(of entry: EntryRef, in range: Range<Int>, _ body: (UnsafeRawBufferPointer) -> Void) {
+        if let content = contiguousContent(entry) {
+            body(UnsafeRawBufferPointer(rebasing: content[range]))
+            return
+        }
+        withUnsafeTemporaryAllocation(byteCount: range.count, alignment: 16) { buffer in
+            if let start = buffer.baseAddress {
+                copyContent(entry, range, to: start)
+            }
+            body(UnsafeRawBufferPointer(buffer))
+        }
     }
 
     /// Copies `range` of an entry's content (its tags and value). The range must be within bounds. This walks all pieces up to its end.
     func copyContent(_ entry: EntryRef, _ range: Range<Int>, to target: UnsafeMutableRawPointer) {
         if let content = contiguousContent(entry), let start = content.baseAddress {
-            return target.copyInPieces(from: start + range.lowerBound, byteCount: range.count)
+            target.copyInPieces(from: start + range.lowerBound, byteCount: range.count)
+            return
         }
+
+        // Each chunk of the chain holds `length` bytes of the content at `part`, starting with byte `position` of the content.
         let key = key(entry)
         var part = UnsafeRawPointer(key.baseAddress.unsafelyUnwrapped + key.count)
         var position = 0
         var length = layout(entry).firstPart
-        var next = RelaxedAtomics.load32(slab.address(entry.chunk) + 4)
+        var next = RelaxedAtomics.load32(slab.address(entry.chunk) + ChunkLayout.firstLinkOffset)
         while position < range.upperBound {
-            let overlap = range.clamped(to: position..<min(position + length, Int(entry.contentBytes)))
+            let end = min(position + length, Int(entry.contentBytes))
+            let overlap = range.clamped(to: position..<end)
             if !overlap.isEmpty {
-                (target + (overlap.lowerBound - range.lowerBound)).copyInPieces(
-                    from: part + (overlap.lowerBound - position),
-                    byteCount: overlap.count
-                )
+                let source = part + (overlap.lowerBound - position)
+                let destination = target + (overlap.lowerBound - range.lowerBound)
+                destination.copyInPieces(from: source, byteCount: overlap.count)
             }
             position += length
             guard next != 0 else { break }
@@ -57,7 +77,9 @@ extension Shard {
     mutating func allocate(_ pending: inout PendingWrite, _ layout: ChunkLayout) -> Bool {
         if layout.isChain {
             while pending.pieceCount < layout.pieces {
-                let piece = slab.allocate(pending.pieceCount == 0 ? layout.lastClass : SizeClass.chunk(SizeClass.chunkMax))
+                // Pieces are allocated from last to first, so that each can link to its successor.
+                let sizeClass = pending.pieceCount == 0 ? layout.lastClass : SizeClass.chunk(SizeClass.chunkMax)
+                let piece = slab.allocate(sizeClass)
                 guard piece != 0 else { return false }
                 RelaxedAtomics.store(slab.address(piece), UInt64(pending.pieces))
                 pending.pieces = piece
@@ -78,7 +100,7 @@ extension Shard {
         guard item != 0 else { return false }
         // Clear the entry's `chunk` field, so that the entry counts as free until it is written.
         RelaxedAtomics.store(slab.address(item), 0)
-        pending.entry = item >> 1
+        pending.entry = EntryMemory.handle(ofItem: item)
         return true
     }
 
@@ -106,20 +128,23 @@ extension Shard {
                 writer.append(request.tags)
             }
             writer.append(request.value)
-            return writer.finish()
+            writer.finish()
+            return
         }
         fillChain(pending, request, layout)
     }
 
     private func fillChain(_ pending: PendingWrite, _ request: WriteRequest, _ layout: ChunkLayout) {
         let chunk = slab.address(pending.chunk)
-        RelaxedAtomics.store(chunk, UInt64(request.key.count) | UInt64(pending.pieces) << 32)
+        let link = UInt64(pending.pieces) << (ChunkLayout.firstLinkOffset * UInt8.bitWidth)
+        RelaxedAtomics.store(chunk, UInt64(request.key.count) | link)
         var writer = WordWriter(chunk + ChunkLayout.chainHeader, head: 0, headBytes: 0)
         writer.append(request.key)
         writer.append(request.tags)
         let firstPart = layout.firstPart - request.tags.count
         writer.append(UnsafeRawBufferPointer(rebasing: request.value[..<firstPart]))
         writer.finish()
+
         var position = firstPart
         var piece = pending.pieces
         while position < request.value.count, piece != 0 {
@@ -137,7 +162,8 @@ extension Shard {
     @inline(__always)
     mutating func freeChunks(_ chunk: UInt32, isChain: Bool) {
         if isChain {
-            freePieces(RelaxedAtomics.load32(slab.address(chunk) + 4))
+            let firstPiece = RelaxedAtomics.load32(slab.address(chunk) + ChunkLayout.firstLinkOffset)
+            freePieces(firstPiece)
         }
         slab.free(chunk)
     }
@@ -153,6 +179,6 @@ extension Shard {
 
     @inline(__always)
     mutating func freeEntry(_ handle: UInt32) {
-        slab.free(handle &<< 1)
+        slab.free(EntryMemory.item(ofHandle: handle))
     }
 }

@@ -5,54 +5,99 @@
 enum SizeClass {
     static let count = 62
     static let chunkMax = 4096
+    /// The class of entry headers. All lower classes hold chunks.
     static let entry: UInt8 = 51
     /// The first index class. These classes hold blocks of 2, 4 … 16 lines, and directories of up to 4,096 bytes.
     static let indexFirst: UInt8 = 52
 
+    // Small chunks have 16, 24 … 128 bytes.
+    private static let smallBytesMin = 16
+    private static let smallBytesMax = 128
+    private static let smallStep = 8
+    // Medium chunks have 144 to 2,048 bytes. Their size is 9/8 to 16/8 of a power of two, starting with 2^7.
+    private static let mediumFirst = 15
+    private static let mediumBytesMax = 2048
+    private static let mediumExponentMin = 7
+    private static let sizesPerDoubling = 8
+    // Large chunks have a seventh, a sixth, a fifth or a quarter of a page, rounded down to whole words.
+    private static let largeFirst = 47
+    private static let seventhOfPage = 2336
+    private static let sixthOfPage = 2728
+    private static let fifthOfPage = 3272
+    /// The first of the two classes for directories that are larger than any block. They have 2,048 and 4,096 bytes.
+    private static let directoryFirst = 60
+
     @inline(__always)
     static func bytes(_ sizeClass: UInt8) -> Int {
         let number = Int(sizeClass)
-        if number < 15 {
-            return 16 &+ number &* 8
+        if number < mediumFirst {
+            return smallBytesMin &+ number &* smallStep
         }
-        if number < 47 {
-            let exponent = (number &- 15) &>> 3 &+ 7
-            let eighth = (number &- 15) & 7 &+ 9
-            return eighth &<< (exponent &- 3)
+        if number < largeFirst {
+            let position = number &- mediumFirst
+            let exponent = mediumExponentMin &+ position / sizesPerDoubling
+            let eighths = sizesPerDoubling &+ 1 &+ position % sizesPerDoubling
+            return eighths &<< eighthShift(exponent)
         }
         return larger(number)
     }
 
     private static func larger(_ number: Int) -> Int {
         switch number {
-        case 47:
-            2336
-        case 48:
-            2728
-        case 49:
-            3272
-        case 50:
-            4096
-        case 51:
+        case largeFirst:
+            seventhOfPage
+        case largeFirst + 1:
+            sixthOfPage
+        case largeFirst + 2:
+            fifthOfPage
+        case largeFirst + 3:
+            chunkMax
+        case Int(entry):
             EntryRef.bytes
-        case 52...59:
-            (number - 51) * 128
+        case Int(indexFirst)..<directoryFirst:
+            (number - Int(indexFirst) + 1) * IndexWord.linesStep * IndexLine.bytes
+        case directoryFirst:
+            2048
         default:
-            2048 << (number - 60)
+            4096
         }
     }
 
     /// Returns the smallest class that fits a chunk of 1 to 4,096 bytes.
     @inline(__always)
     static func chunk(_ bytes: Int) -> UInt8 {
-        if bytes <= 128 {
-            return bytes <= 16 ? 0 : UInt8((bytes &- 9) &>> 3)
+        if bytes <= smallBytesMin {
+            return 0
         }
-        if bytes <= 2048 {
-            let exponent = Int.bitWidth &- 1 &- (bytes &- 1).leadingZeroBitCount  // 7...10
-            let eighth = (bytes &- 1) &>> (exponent &- 3) &- 8  // 0...7
-            return UInt8(15 &+ (exponent &- 7) &* 8 &+ eighth)
+        if bytes <= smallBytesMax {
+            let excess = bytes &- smallBytesMin
+            return UInt8((excess &+ smallStep &- 1) / smallStep)
         }
-        return bytes <= 2336 ? 47 : bytes <= 2728 ? 48 : bytes <= 3272 ? 49 : 50
+        if bytes <= mediumBytesMax {
+            // Subtract one, so that a size that fits a class exactly is not rounded up to the next class.
+            let lastByte = bytes &- 1
+            let exponent = lastByte.highestBit
+            let step = (lastByte &>> eighthShift(exponent)) &- sizesPerDoubling
+            return UInt8(mediumFirst &+ (exponent &- mediumExponentMin) &* sizesPerDoubling &+ step)
+        }
+        return UInt8(largeChunk(bytes))
+    }
+
+    private static func largeChunk(_ bytes: Int) -> Int {
+        switch bytes {
+        case ...seventhOfPage:
+            largeFirst
+        case ...sixthOfPage:
+            largeFirst + 1
+        case ...fifthOfPage:
+            largeFirst + 2
+        default:
+            largeFirst + 3
+        }
+    }
+
+    /// Returns the shift that multiplies by an eighth of 2^`exponent`.
+    private static func eighthShift(_ exponent: Int) -> Int {
+        exponent &- 3
     }
 }

@@ -3,6 +3,7 @@
 /// An item is identified by `arenaOffset / 8`. Each class has a list of partly used pages and a list of full pages. A page returns to the
 /// pool as soon as it is empty. Compaction *closes* pages, which excludes them from allocation while items move out.
 struct Slab: ~Copyable {
+    /// The pages and free items of one size class.
     struct Class {
         /// The heads of the lists of partly used pages and of full pages. Zero means an empty list.
         var partial: UInt32 = 0
@@ -13,6 +14,29 @@ struct Slab: ~Copyable {
         var perPage: UInt16 = 0
     }
 
+    /// The kinds of items in the pages that a compaction has closed.
+    struct ClosedKinds {
+        var chunks = false
+        var entries = false
+        var index = false
+
+        mutating func insert(_ sizeClass: UInt8) {
+            switch sizeClass {
+            case SizeClass.entry:
+                entries = true
+            case SizeClass.indexFirst...:
+                index = true
+            default:
+                chunks = true
+            }
+        }
+    }
+
+    /// Items are aligned to this many bytes, so their identifiers count in this unit.
+    static let unitBytes = 8
+    /// A page has 2^11 units. The upper bits of an item's identifier are therefore its page.
+    private static let pageShift: UInt32 = 11
+    private static let unitInPageMask: UInt32 = 0x7FF
     static let tableBytes = SizeClass.count * MemoryLayout<Class>.stride
     /// The maximum number of pages that one compaction closes.
     private static let closedMax = 32
@@ -21,6 +45,7 @@ struct Slab: ~Copyable {
     private let records: UnsafeMutablePointer<PageRecord>
     private let budget: UnsafeMutablePointer<ByteBudget>
     private let classes: UnsafeMutablePointer<Class>
+    /// The head of the list of pages that are closed for compaction.
     private(set) var closed: UInt32 = 0
     private(set) var pageCount = 0
     private(set) var freeBytes = 0
@@ -37,14 +62,24 @@ struct Slab: ~Copyable {
         }
     }
 
+    /// Returns the position of an item in the arena.
+    static func offset(of item: UInt32) -> Int {
+        Int(item) &* unitBytes
+    }
+
+    /// Returns the item that starts `offset` bytes into a page.
+    static func item(inPage page: UInt32, offset: Int) -> UInt32 {
+        (page &<< pageShift) &+ UInt32(truncatingIfNeeded: offset / unitBytes)
+    }
+
     @inline(__always)
     func address(_ item: UInt32) -> UnsafeMutableRawPointer {
-        arena.pointee.base + Int(item) &* 8
+        arena.pointee.base + Self.offset(of: item)
     }
 
     @inline(__always)
     func page(of item: UInt32) -> UInt32 {
-        item &>> 11
+        item &>> Self.pageShift
     }
 
     @inline(__always)
@@ -62,19 +97,23 @@ struct Slab: ~Copyable {
     @inline(__always)
     mutating func allocate(_ sizeClass: UInt8) -> UInt32 {
         let state = classes + Int(sizeClass)
-        if state.pointee.partial == 0, !addPage(sizeClass) {
-            return 0
+        if state.pointee.partial == 0 {
+            let didAddPage = addPage(sizeClass)
+            guard didAddPage else { return 0 }
         }
+
         let page = state.pointee.partial
         let record = record(page)
         let item: UInt32
         if record.pointee.free != PageRecord.none {
-            item = page &<< 11 | UInt32(record.pointee.free)
+            item = (page &<< Self.pageShift) | UInt32(record.pointee.free)
             record.pointee.free = UInt16(truncatingIfNeeded: RelaxedAtomics.load(address(item)))
         } else {
-            item = page &<< 11 &+ UInt32(record.pointee.highWaterMark) &* UInt32(state.pointee.itemBytes) &>> 3
+            let offset = Int(record.pointee.highWaterMark) &* Int(state.pointee.itemBytes)
+            item = Self.item(inPage: page, offset: offset)
             record.pointee.highWaterMark &+= 1
         }
+
         record.pointee.used &+= 1
         state.pointee.freeCount &-= 1
         freeBytes &-= Int(state.pointee.itemBytes)
@@ -104,12 +143,13 @@ struct Slab: ~Copyable {
         let record = record(page)
         let state = classes + Int(record.pointee.sizeClass)
         RelaxedAtomics.store(address(item), UInt64(record.pointee.free))
-        record.pointee.free = UInt16(truncatingIfNeeded: item & 2047)
+        record.pointee.free = UInt16(truncatingIfNeeded: item & Self.unitInPageMask)
         let wasFull = record.pointee.used == state.pointee.perPage
         record.pointee.used &-= 1
         if record.pointee.isClosed {
-            return
-        }  // ``finishClosing()`` releases or reopens the page.
+            return  // ``finishClosing()`` releases or reopens the page.
+        }
+
         state.pointee.freeCount &+= 1
         freeBytes &+= Int(state.pointee.itemBytes)
         if record.pointee.used == 0 {
@@ -140,7 +180,11 @@ struct Slab: ~Copyable {
     var closableIndexPages: Int { reclaimablePages(Int(SizeClass.indexFirst)..<SizeClass.count) }
 
     private func reclaimablePages(_ range: Range<Int>) -> Int {
-        range.reduce(0) { $0 + Int(classes[$1].freeCount) / max(1, Int(classes[$1].perPage)) }
+        var pages = 0
+        for number in range {
+            pages += Int(classes[number].freeCount) / max(1, Int(classes[number].perPage))
+        }
+        return pages
     }
 
     /// Copies an item to an open page if its own page is closed for compaction. Returns `nil` if no copy is needed or there is no room.
@@ -155,34 +199,19 @@ struct Slab: ~Copyable {
 
     /// Closes the emptiest pages of each class, as long as their items fit into the class's other pages.
     /// - Returns: Which kinds of pages were closed, or `nil` if none were.
-    mutating func closeEmptiest(from first: Int = 0) -> (chunks: Bool, entries: Bool, index: Bool)? {
-        var kinds = (chunks: false, entries: false, index: false)
-        var left = Self.closedMax
+    mutating func closeEmptiest(from first: Int = 0) -> ClosedKinds? {
+        var kinds = ClosedKinds()
+        var closedCount = 0
         for number in first..<SizeClass.count {
-            let state = classes + number
-            while left > 0, Int(state.pointee.freeCount) >= Int(state.pointee.perPage) {
-                guard let page = emptiest(state.pointee.partial) else { break }
-                let free = Int(state.pointee.perPage) - Int(record(page).pointee.used)
-                guard Int(state.pointee.freeCount) - free >= Int(record(page).pointee.used) else { break }
-                records.unlink(page, from: &state.pointee.partial)
-                record(page).pointee.isClosed = true
-                records.link(page, to: &closed)
-                state.pointee.freeCount -= UInt32(free)
-                freeBytes -= free * Int(state.pointee.itemBytes)
-                left -= 1
-                // Reserve free items for this page's contents, so that the same space is not promised to the next page that is closed.
-                state.pointee.freeCount -= UInt32(record(page).pointee.used)
-                switch UInt8(number) {
-                case SizeClass.entry:
-                    kinds.entries = true
-                case SizeClass.indexFirst...:
-                    kinds.index = true
-                default:
-                    kinds.chunks = true
-                }
+            while closedCount < Self.closedMax {
+                let didClose = closeEmptiestPage(of: classes + number)
+                guard didClose else { break }
+                closedCount += 1
+                kinds.insert(UInt8(number))
             }
         }
         guard closed != 0 else { return nil }
+
         // All pages to close have been chosen, so add the reserved items back to the free counts.
         var page = closed
         while page != 0 {
@@ -191,6 +220,23 @@ struct Slab: ~Copyable {
             page = record(page).pointee.next
         }
         return kinds
+    }
+
+    /// Closes the emptiest page of a class. Returns `false` if its items would not fit into the other pages.
+    private mutating func closeEmptiestPage(of state: UnsafeMutablePointer<Class>) -> Bool {
+        let perPage = Int(state.pointee.perPage)
+        guard Int(state.pointee.freeCount) >= perPage, let page = emptiest(state.pointee.partial) else { return false }
+        let used = Int(record(page).pointee.used)
+        let free = perPage - used
+
+        records.unlink(page, from: &state.pointee.partial)
+        record(page).pointee.isClosed = true
+        records.link(page, to: &closed)
+        state.pointee.freeCount -= UInt32(free)
+        freeBytes -= free * Int(state.pointee.itemBytes)
+        // Reserve free items for this page's contents, so that the same space is not promised to the next page that is closed.
+        state.pointee.freeCount -= UInt32(used)
+        return true
     }
 
     private func emptiest(_ head: UInt32) -> UInt32? {

@@ -17,41 +17,55 @@ struct WordWriter {
     @inline(__always)
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
         guard let start = bytes.baseAddress else { return }
-        var from = start
-        var left = bytes.count
-        let shift = UInt64(truncatingIfNeeded: filled &* 8)
-        while left >= 8 {
-            let next = UInt64(littleEndian: from.loadUnaligned(as: UInt64.self))
-            RelaxedAtomics.store(target, (word | next &<< shift).littleEndian)
-            word = shift == 0 ? 0 : next &>> (64 &- shift)
-            target += 8
-            from += 8
-            left &-= 8
+        let wordBytes = RelaxedAtomics.wordBytes
+        var source = start
+        var bytesLeft = bytes.count
+        let shift = UInt64(truncatingIfNeeded: filled &* UInt8.bitWidth)
+        while bytesLeft >= wordBytes {
+            let next = UInt64(littleEndian: source.loadUnaligned(as: UInt64.self))
+            RelaxedAtomics.store(target, (word | (next &<< shift)).littleEndian)
+            word = Self.carry(of: next, shift: shift)
+            target += wordBytes
+            source += wordBytes
+            bytesLeft &-= wordBytes
         }
-        guard left > 0 else { return }
-        var rest: UInt64 = 0
-        var bits: UInt64 = 0
-        if left & 4 != 0 {
-            rest = UInt64(UInt32(littleEndian: from.loadUnaligned(as: UInt32.self)))
-            from = from + 4
-            bits = 32
-        }
-        if left & 2 != 0 {
-            rest |= UInt64(UInt16(littleEndian: from.loadUnaligned(as: UInt16.self))) &<< bits
-            from = from + 2
-            bits = bits &+ 16
-        }
-        if left & 1 != 0 {
-            rest |= UInt64(from.load(as: UInt8.self)) &<< bits
-        }
+        guard bytesLeft > 0 else { return }
+
+        let rest = Self.loadPartialWord(source, count: bytesLeft)
         word |= rest &<< shift
-        filled &+= left
-        if filled >= 8 {
+        filled &+= bytesLeft
+        if filled >= wordBytes {
             RelaxedAtomics.store(target, word.littleEndian)
-            target += 8
-            word = shift == 0 ? 0 : rest &>> (64 &- shift)
-            filled &-= 8
+            target += wordBytes
+            word = Self.carry(of: rest, shift: shift)
+            filled &-= wordBytes
         }
+    }
+
+    /// Returns the bits that fall off the top of a word when it is shifted left. They begin the next word.
+    private static func carry(of word: UInt64, shift: UInt64) -> UInt64 {
+        shift == 0 ? 0 : word &>> (64 &- shift)
+    }
+
+    /// Loads one to seven bytes as a little-endian number, in groups of four, two and one, without reading past their end.
+    private static func loadPartialWord(_ start: UnsafeRawPointer, count: Int) -> UInt64 {
+        var source = start
+        var word: UInt64 = 0
+        var shift: UInt64 = 0
+        if (count & 4) != 0 {
+            word = UInt64(UInt32(littleEndian: source.loadUnaligned(as: UInt32.self)))
+            source += 4
+            shift = 32
+        }
+        if (count & 2) != 0 {
+            word |= UInt64(UInt16(littleEndian: source.loadUnaligned(as: UInt16.self))) &<< shift
+            source += 2
+            shift &+= 16
+        }
+        if (count & 1) != 0 {
+            word |= UInt64(source.load(as: UInt8.self)) &<< shift
+        }
+        return word
     }
 
     @inline(__always)

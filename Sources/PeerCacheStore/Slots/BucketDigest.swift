@@ -31,7 +31,7 @@ package struct BucketDigest: Hashable, Sendable {
         if unit > newestUnit {
             self = advanced(to: unit)
         }
-        let sum = Self.sum(hash, stamp, isTombstone)
+        let sum = Self.checksum(hash: hash, stamp: stamp, isTombstone: isTombstone)
         if newestUnit - unit < UInt32(Self.units) {
             cells[Int(unit % UInt32(Self.units))] ^= sum
         } else {
@@ -39,12 +39,21 @@ package struct BucketDigest: Hashable, Sendable {
         }
     }
 
-    private static func sum(_ hash: UInt32, _ stamp: Stamp, _ isTombstone: Bool) -> UInt32 {
-        withUnsafeTemporaryAllocation(byteCount: 17, alignment: 8) { bytes in
-            bytes.storeBytes(of: stamp.clock.littleEndian, toByteOffset: 0, as: UInt64.self)
-            bytes.storeBytes(of: stamp.origin.littleEndian, toByteOffset: 8, as: UInt32.self)
-            bytes.storeBytes(of: hash.littleEndian, toByteOffset: 12, as: UInt32.self)
-            bytes.storeBytes(of: isTombstone ? 1 : 0, toByteOffset: 16, as: UInt8.self)
+    /// The layout of the bytes that are hashed for each entry. Peers compare the results, so this is part of the wire format.
+    private enum Input {
+        static let clockOffset = 0
+        static let originOffset = 8
+        static let hashOffset = 12
+        static let kindOffset = 16
+        static let bytes = 17
+    }
+
+    private static func checksum(hash: UInt32, stamp: Stamp, isTombstone: Bool) -> UInt32 {
+        withUnsafeTemporaryAllocation(byteCount: Input.bytes, alignment: 8) { bytes in
+            bytes.storeBytes(of: stamp.clock.littleEndian, toByteOffset: Input.clockOffset, as: UInt64.self)
+            bytes.storeBytes(of: stamp.origin.littleEndian, toByteOffset: Input.originOffset, as: UInt32.self)
+            bytes.storeBytes(of: hash.littleEndian, toByteOffset: Input.hashOffset, as: UInt32.self)
+            bytes.storeBytes(of: isTombstone ? 1 : 0, toByteOffset: Input.kindOffset, as: UInt8.self)
             return UInt32(truncatingIfNeeded: publicHash(UnsafeRawBufferPointer(bytes)))
         }
     }

@@ -28,8 +28,10 @@ package struct BucketSummary: Hashable, Sendable {
         if highest == .zero, local.older != others.older {
             return true
         }
-        let first = highest == .zero ? 0 : UInt64(BucketDigest.unit(highest)) + 1
-        for age in 0..<UInt32(BucketDigest.units) where newest >= age && UInt64(newest - age) >= first {
+
+        let firstComparedUnit = highest == .zero ? 0 : UInt64(BucketDigest.unit(highest)) + 1
+        for age in 0..<UInt32(BucketDigest.units) {
+            guard age <= newest, UInt64(newest - age) >= firstComparedUnit else { break }
             let position = Int((newest - age) % UInt32(BucketDigest.units))
             if local.cells[position] != others.cells[position] {
                 return true

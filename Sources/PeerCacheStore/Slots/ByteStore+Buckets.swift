@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// Reads and repairs single buckets, so that replicas can be compared and transferred.
 extension ByteStore {
     /// Visits a snapshot of a bucket's entries, including tombstones, in hash order. The lower half of each `KeyID`'s hash is zero.
     ///
@@ -30,7 +31,9 @@ extension ByteStore {
                 }
                 body(id, key, fresh, value)
             }
-            shard.transferWatermarks.visit(bucket) { cacheWatermark(CacheIndex($0), $1) }
+            shard.transferWatermarks.visit(bucket) { cache, stamp in
+                cacheWatermark(CacheIndex(cache), stamp)
+            }
             return max(watermark, omitted)
         }
     }
@@ -42,13 +45,11 @@ extension ByteStore {
         let watermark = readBucket(bucket, now: now, valueBytesMax: { 0 }) { id, _, info, _ in
             guard isCompared(id.cache) else { return }
             // A tagged value is hashed like a tombstone. Peers compare these digests, so the rule is part of the wire format.
-            digest.toggle(
-                hash: UInt32(truncatingIfNeeded: id.hash >> 32),
-                stamp: info.stamp,
-                isTombstone: info.isTombstone || info.tagCount > 0
-            )
+            let isTombstone = info.isTombstone || info.tagCount > 0
+            digest.toggle(hash: id.storedHash, stamp: info.stamp, isTombstone: isTombstone)
         }
-        return watermark.map { BucketSummary(index: bucket, watermark: $0, digest: digest) }
+        guard let watermark else { return nil }
+        return BucketSummary(index: bucket, watermark: watermark, digest: digest)
     }
 
     /// Removes a key's entry if it has this stamp. The eviction watermark stays unchanged, so that an older entry can take its place.
@@ -66,7 +67,10 @@ extension ByteStore {
     /// The eviction watermark is such a bound, because an invalidation raises it. However, merging data from other replicas raises it too.
     /// To keep the bound tight, the result is capped at the stamp of the cache's latest invalidation.
     package func invalidationWatermark(of id: KeyID) -> Stamp {
-        shard(of: id).pointee.withLock { min($0.evictionWatermark(id), $0.lastInvalidation[id.cache.value] ?? .zero) }
+        shard(of: id).pointee.withLock { shard in
+            let lastInvalidation = shard.lastInvalidation[id.cache.value] ?? .zero
+            return min(shard.evictionWatermark(id), lastInvalidation)
+        }
     }
 
     /// Drops the entries of a bucket that may be stale. An entry is dropped if another replica lacks the key, and that replica's eviction
@@ -80,7 +84,7 @@ extension ByteStore {
         except others: Set<OwnedKey> = [],
         below watermark: (CacheIndex) -> Stamp
     ) {
-        var outdated: [(KeyID, [UInt8], Stamp)] = []
+        var outdated: [(id: KeyID, key: [UInt8], limit: Stamp)] = []
         _ = readBucket(bucket, now: now, withExpired: true, valueBytesMax: { 0 }) { id, key, info, _ in
             let limit = watermark(id.cache)
             guard info.stamp < limit else { return }

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// Adopts and releases slots as ownership changes, and gives access to their eviction watermarks.
 extension ByteStore {
     /// Makes a slot writable and sets its watermarks to ``Stamp/zero``, in O(1). Does nothing if the store already holds the slot.
     package func adopt(_ slot: Slot) {
@@ -24,7 +25,9 @@ extension ByteStore {
 
     /// Ends a slot's transfer for the caches that match `isSettled`. Those caches then use the slot's own watermarks again.
     package func endTransfer(_ slot: Slot, where isSettled: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.withLock { $0.transferWatermarks.end(slot.index) { isSettled(CacheIndex($0)) } }
+        shard(ofSlot: slot.index)?.pointee.withLock { shard in
+            shard.transferWatermarks.end(slot.index) { cache in isSettled(CacheIndex(cache)) }
+        }
     }
 
     /// Releases a slot, and removes its entries and watermarks. This takes O(entries in the slot) and holds the shard's lock throughout.
@@ -35,8 +38,8 @@ extension ByteStore {
     /// Removes the entries of the matching caches from a slot. The store keeps the slot itself. Watermarks are not raised, because this
     /// peer no longer serves the removed entries. This takes O(entries in the slot) and holds the shard's lock throughout.
     package func release(_ slot: Slot, keepsTombstones: Bool = false, where shouldRemove: (CacheIndex) -> Bool) {
-        shard(ofSlot: slot.index)?.pointee.withLock {
-            $0.discardEntries(slot.index, keepsTombstones: keepsTombstones) { shouldRemove(CacheIndex($0)) }
+        shard(ofSlot: slot.index)?.pointee.withLock { shard in
+            shard.discardEntries(slot.index, keepsTombstones: keepsTombstones) { cache in shouldRemove(CacheIndex(cache)) }
         }
     }
 
@@ -55,16 +58,19 @@ extension ByteStore {
     /// `stamp`, or if the slot is not stored. In stores below 8 MiB, neighbouring buckets of a slot share one watermark.
     /// - Parameter cacheWatermark: Some caches also have their own watermark. This returns its new stamp, which defaults to `stamp`.
     package func raiseWatermark(of bucket: BucketIndex, to stamp: Stamp, cacheWatermark: ((CacheIndex) -> Stamp)? = nil) {
+        func watermark(ofCache cache: UInt16) -> Stamp {
+            cacheWatermark?(CacheIndex(cache)) ?? stamp
+        }
         shard(ofSlot: bucket.slot)?.pointee.withLock { shard in
             shard.slots.raiseWatermark(bucket, to: stamp)
-            shard.transferWatermarks.raise(bucket) { cacheWatermark?(CacheIndex($0)) ?? stamp }
-            shard.watermarks.raiseAll { cacheWatermark?(CacheIndex($0)) ?? stamp }
+            shard.transferWatermarks.raise(bucket, to: watermark(ofCache:))
+            shard.watermarks.raiseAll(to: watermark(ofCache:))
         }
     }
 
     /// Raises the watermarks as if the store had dropped an entry with this key and stamp.
     package func raiseWatermark(for id: KeyID, to stamp: Stamp) {
-        shard(of: id).pointee.withLock { $0.raiseWatermark(hash: UInt32(id.hash >> 32), to: stamp, of: id.cache.value) }
+        shard(of: id).pointee.withLock { $0.raiseWatermark(hash: id.storedHash, to: stamp, of: id.cache.value) }
     }
 
     /// Returns a bucket's eviction watermark in O(1), or ``Stamp/zero`` if the store does not hold the slot.

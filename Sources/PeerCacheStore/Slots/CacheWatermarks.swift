@@ -15,7 +15,11 @@ struct CacheWatermarks: Sendable {
         while stamps.count <= Int(cache) {
             stamps.append(nil)
         }
-        stamps[Int(cache)] = isIsolated ? stamps[Int(cache)] ?? .zero : nil
+        if !isIsolated {
+            stamps[Int(cache)] = nil
+        } else if stamps[Int(cache)] == nil {
+            stamps[Int(cache)] = .zero
+        }
     }
 
     mutating func raise(_ cache: UInt16, to stamp: Stamp) {
@@ -40,7 +44,10 @@ struct CacheWatermarks: Sendable {
     }
 
     var all: [(cache: CacheIndex, stamp: Stamp)] {
-        stamps.enumerated().compactMap { cache, stamp in stamp.map { (CacheIndex(UInt16(cache)), $0) } }
+        stamps.enumerated().compactMap { cache, stamp in
+            guard let stamp else { return nil }
+            return (CacheIndex(UInt16(cache)), stamp)
+        }
     }
 }
 
@@ -57,7 +64,9 @@ extension ByteStore {
     package func cacheWatermarks(of slots: some Sequence<Slot>) -> [(cache: CacheIndex, stamp: Stamp)] {
         var result = CacheWatermarks()
         var previous: Int?
-        for number in slots.lazy.map({ $0.index >> self.shardShift }) where number != previous {
+        for slot in slots {
+            let number = slot.index >> shardShift
+            guard number != previous else { continue }
             lockedShards[number].withLock { result.formUnion($0.watermarks) }
             previous = number
         }

@@ -7,10 +7,16 @@ internal import PeerCacheCore
 /// A slot has 8 buckets. In stores below 8 MiB, neighbouring buckets share a watermark, because the table would not fit otherwise. A 1 MiB
 /// store has one watermark per slot. Sharing can only make a watermark higher, so it may cause a miss but never a stale hit.
 struct SlotTable: ~Copyable {
+    private static let slotsPerWord = 64
+    /// A slot has 2^3 buckets.
+    private static let bucketBits = 3
+
     let slots: Range<Int>
     /// Each slot has `1 << watermarkBits` watermarks, which is 1, 2, 4 or 8.
     private let watermarkBits: Int
+    /// One bit for each slot, which is set if the store holds the slot.
     private let storedBits: UnsafeMutablePointer<UInt64>
+    /// The two parts of each watermark's stamp. They are in separate arrays, so that they need no padding.
     private let clocks: UnsafeMutablePointer<UInt64>
     private let origins: UnsafeMutablePointer<UInt32>
 
@@ -22,31 +28,46 @@ struct SlotTable: ~Copyable {
         self.slots = slots
         watermarkBits = watermarksPerSlot.trailingZeroBitCount
         let watermarkCount = slots.count * watermarksPerSlot
+        let wordCount = slots.count / Self.slotsPerWord
         clocks = table.bindMemory(to: UInt64.self, capacity: watermarkCount)
-        storedBits = (table + watermarkCount * 8).bindMemory(to: UInt64.self, capacity: slots.count / 64)
-        origins = (table + watermarkCount * 8 + slots.count / 8).bindMemory(to: UInt32.self, capacity: watermarkCount)
+        storedBits = UnsafeMutableRawPointer(clocks + watermarkCount).bindMemory(to: UInt64.self, capacity: wordCount)
+        origins = UnsafeMutableRawPointer(storedBits + wordCount).bindMemory(to: UInt32.self, capacity: watermarkCount)
     }
 
     static func tableBytes(slots: Int, watermarksPerSlot: Int) -> Int {
-        slots * watermarksPerSlot * 12 + slots / 8
+        let stampBytes = MemoryLayout<UInt64>.size + MemoryLayout<UInt32>.size
+        let bitmapBytes = slots / UInt8.bitWidth
+        return slots * watermarksPerSlot * stampBytes + bitmapBytes
     }
 
     // MARK: Stored slots
 
+    private var wordCount: Int { slots.count / Self.slotsPerWord }
+
+    /// Returns the position of the word that has the slot's bit.
+    private func word(of slot: Int) -> Int {
+        (slot - slots.lowerBound) / Self.slotsPerWord
+    }
+
+    /// Returns a word in which only the slot's bit is set.
+    private func mask(of slot: Int) -> UInt64 {
+        1 << UInt64(slot & (Self.slotsPerWord - 1))
+    }
+
     @inline(__always)
     func isStored(_ slot: Int) -> Bool {
-        let local = slot - slots.lowerBound
-        return local >= 0 && local < slots.count && storedBits[local >> 6] >> UInt64(local & 63) & 1 == 1
+        guard slots.contains(slot) else { return false }
+        return (storedBits[word(of: slot)] & mask(of: slot)) != 0
     }
 
     mutating func adopt(_ slot: Int) {
         guard slots.contains(slot), !isStored(slot) else { return }
-        let word = (slot - slots.lowerBound) >> 6
-        storedBits[word] = storedBits[word] | 1 << UInt64(slot & 63)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
+        let word = word(of: slot)
+        storedBits[word] = storedBits[word] | mask(of: slot)  // Swift 6.3.1 fails on `|=` under Thread Sanitizer.
     }
 
     mutating func adoptAllSlots() {
-        for word in 0..<slots.count / 64 {
+        for word in 0..<wordCount {
             storedBits[word] = .max
         }
     }
@@ -54,22 +75,27 @@ struct SlotTable: ~Copyable {
     /// Releases a slot and resets its watermarks. The caller must already have removed its entries.
     mutating func release(_ slot: Int) {
         guard isStored(slot) else { return }
-        let word = (slot - slots.lowerBound) >> 6
-        storedBits[word] = storedBits[word] & ~(1 << UInt64(slot & 63))
-        let first = (slot - slots.lowerBound) << watermarkBits
-        for position in first..<first + (1 << watermarkBits) {
+        let word = word(of: slot)
+        storedBits[word] = storedBits[word] & ~mask(of: slot)
+        for position in firstWatermark(of: slot)..<firstWatermark(of: slot + 1) {
             clocks[position] = 0
             origins[position] = 0
         }
     }
 
-    var storedCount: Int { (0..<slots.count / 64).reduce(0) { $0 + storedBits[$1].nonzeroBitCount } }
+    var storedCount: Int { (0..<wordCount).reduce(0) { $0 + storedBits[$1].nonzeroBitCount } }
 
     // MARK: Watermarks
 
+    private func firstWatermark(of slot: Int) -> Int {
+        (slot - slots.lowerBound) << watermarkBits
+    }
+
     private func watermarkPosition(_ bucket: BucketIndex) -> Int? {
         guard bucket.index >= 0, isStored(bucket.slot) else { return nil }
-        return (bucket.index >> (3 - watermarkBits)) - (slots.lowerBound << watermarkBits)
+        let positionInStore = bucket.index >> (Self.bucketBits - watermarkBits)
+        let shardStart = slots.lowerBound << watermarkBits
+        return positionInStore - shardStart
     }
 
     /// Returns a bucket's watermark, or ``Stamp/zero`` if its slot is not stored.
@@ -87,8 +113,8 @@ struct SlotTable: ~Copyable {
 
     func hasNoWatermark(_ slot: Int) -> Bool {
         guard isStored(slot) else { return true }
-        var position = (slot - slots.lowerBound) << watermarkBits
-        let end = position + (1 << watermarkBits)
+        var position = firstWatermark(of: slot)
+        let end = firstWatermark(of: slot + 1)
         // Use a plain loop, because callers check all 16,384 slots, and a closure would take seconds in a debug build.
         while position < end, clocks[position] == 0, origins[position] == 0 {
             position += 1
@@ -98,7 +124,8 @@ struct SlotTable: ~Copyable {
 
     /// Raises a bucket's watermark. This does nothing if the watermark is already at least `stamp`, or if the slot is not stored.
     mutating func raiseWatermark(_ bucket: BucketIndex, to stamp: Stamp) {
-        guard let position = watermarkPosition(bucket), stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
+        guard let position = watermarkPosition(bucket) else { return }
+        guard stamp > Stamp(clock: clocks[position], origin: origins[position]) else { return }
         clocks[position] = stamp.clock
         origins[position] = stamp.origin
     }

@@ -17,6 +17,15 @@ struct TransferWatermarks: Sendable {
             stamps.isEmpty ? .zero : stamps[bucket.index % BucketIndex.perSlot]
         }
 
+        /// Returns the bucket's watermark, or the highest stamp of a matching dropped key if that is higher.
+        func watermark(_ bucket: BucketIndex, includingDropped isIncluded: (_ hash: UInt32) -> Bool) -> Stamp {
+            var highest = watermark(bucket)
+            for key in dropped where isIncluded(key.hash) {
+                highest = max(highest, key.stamp)
+            }
+            return highest
+        }
+
         mutating func raise(_ bucket: BucketIndex, to stamp: Stamp) {
             guard stamp > watermark(bucket) else { return }
             if stamps.isEmpty {
@@ -33,7 +42,7 @@ struct TransferWatermarks: Sendable {
 
     /// Begins a transfer for each cache, unless one is already in progress.
     mutating func begin(_ slot: Int, _ caches: [UInt16]) {
-        for cache in caches where slots[slot]?.contains(where: { $0.cache == cache }) != true {
+        for cache in caches where position(of: cache, in: slot) == nil {
             slots[slot, default: []].append(Transfer(cache: cache))
         }
     }
@@ -56,13 +65,13 @@ struct TransferWatermarks: Sendable {
 
     private func watermarkDuringTransfer(_ id: KeyID) -> Stamp? {
         guard let transfer = slots[id.slot.index]?.first(where: { $0.cache == id.cache.value }) else { return nil }
-        return transfer.dropped.reduce(transfer.watermark(id.bucket)) { $1.hash == id.hash >> 32 ? max($0, $1.stamp) : $0 }
+        return transfer.watermark(id.bucket, includingDropped: { $0 == id.storedHash })
     }
 
     /// Calls `body` for each cache that is being transferred. It passes the highest watermark of any of the cache's keys in the bucket.
     func visit(_ bucket: BucketIndex, _ body: (_ cache: UInt16, _ stamp: Stamp) -> Void) {
         for transfer in slots[bucket.slot] ?? [] {
-            let stamp = transfer.dropped.reduce(transfer.watermark(bucket)) { Self.bucket(of: $1.hash) == bucket ? max($0, $1.stamp) : $0 }
+            let stamp = transfer.watermark(bucket, includingDropped: { StoredHash.bucket(of: $0) == bucket })
             body(transfer.cache, stamp)
         }
     }
@@ -72,26 +81,31 @@ struct TransferWatermarks: Sendable {
         if slots.isEmpty {
             return
         }
-        for (index, transfer) in (slots[bucket.slot] ?? []).enumerated() {
+        let transfers = slots[bucket.slot] ?? []
+        for (index, transfer) in transfers.enumerated() {
             slots[bucket.slot]?[index].raise(bucket, to: watermark(transfer.cache))
         }
     }
 
+    /// Records that a key was dropped. This does nothing unless the key's cache is being transferred into its slot.
     mutating func raise(hash: UInt32, of cache: UInt16, to stamp: Stamp) {
         if slots.isEmpty {
             return
         }
-        let slot = Self.bucket(of: hash).slot
-        guard let index = slots[slot]?.firstIndex(where: { $0.cache == cache }), var transfer = slots[slot]?[index] else { return }
-        transfer.dropped.insert((hash, stamp), at: transfer.dropped.count { $0.stamp > stamp })
+        let slot = StoredHash.bucket(of: hash).slot
+        guard let index = position(of: cache, in: slot), var transfer = slots[slot]?[index] else { return }
+
+        // The list is sorted from the highest stamp to the lowest.
+        let higherStamps = transfer.dropped.count { $0.stamp > stamp }
+        transfer.dropped.insert((hash, stamp), at: higherStamps)
         if transfer.dropped.count > Self.droppedMax {
             let oldest = transfer.dropped.removeLast()
-            transfer.raise(Self.bucket(of: oldest.hash), to: oldest.stamp)
+            transfer.raise(StoredHash.bucket(of: oldest.hash), to: oldest.stamp)
         }
         slots[slot]?[index] = transfer
     }
 
-    private static func bucket(of hash: UInt32) -> BucketIndex {
-        BucketIndex(hash: UInt64(hash) << 32)
+    private func position(of cache: UInt16, in slot: Int) -> Int? {
+        slots[slot]?.firstIndex { $0.cache == cache }
     }
 }

@@ -4,6 +4,8 @@ internal import PeerCacheCore
 extension ByteStore {
     private static let tagSlotsMin = 128
     private static let tagSlotsMax = 1 << 17
+    /// One generation of the log may take `limit / tagLogDivisor` bytes.
+    private static let tagLogDivisor = 64
     /// The sweep releases a shard's lock after it has examined about this many entries and tags.
     private static let tagSweepWorkPerLock = 2048
 
@@ -37,23 +39,29 @@ extension ByteStore {
         if tagLog.hasDroppedAll(in: cache, through: clock) {
             return
         }
-        defer { tagLog.recordDroppedAll(in: cache, through: clock) }
         var cursor: UInt64? = 0
         while let start = cursor {
             cursor = dropTaggedValues(from: start) { _, entry in entry.cache == cache.value && entry.clock <= clock }
         }
+        tagLog.recordDroppedAll(in: cache, through: clock)
     }
 
     /// Runs the next part of the sweep, which drops values whose tags were removed. Call this regularly, because the ``TagRemovalLog`` can
     /// discard its older records only after a complete sweep. The call examines about `workMax` entries and tags.
     package func sweepRemovedTags(workMax: Int) {
-        for _ in 0..<max(1, workMax / Self.tagSweepWorkPerLock) {
-            guard tagLog.maintenance.withLock({ continueTagSweep(&$0) }) else { return }
+        let steps = max(1, workMax / Self.tagSweepWorkPerLock)
+        for _ in 0..<steps {
+            let hasMore = tagLog.maintenance.withLock { continueTagSweep(&$0) }
+            guard hasMore else { return }
         }
     }
 
+    /// Returns the tags of a key's value. The list is empty if the key has no entry.
     package func tags(_ id: KeyID, _ key: RawSpan) -> ValueTags {
-        withShard(of: id, key) { shard, key in shard.storedEntry(id, key).flatMap { shard.withTags($0) { ValueTags($0) } } ?? .empty }
+        withShard(of: id, key) { shard, key in
+            guard let entry = shard.storedEntry(id, key) else { return .empty }
+            return shard.withTags(entry) { ValueTags($0) } ?? .empty
+        }
     }
 
     // MARK: Memory of the log
@@ -63,28 +71,28 @@ extension ByteStore {
     private func makeRoomForTagRemovals(_ maintenance: inout TagRemovalLog.Maintenance) {
         let log = tagLog
         let slotCount = log.slotCount
-        let slotsMax = min(Self.tagSlotsMax, shared.budget.pointee.limit / 64 / TagRemovalTable.slotBytes)
+        let bytesMax = shared.budget.pointee.limit / Self.tagLogDivisor
+        let slotsMax = min(Self.tagSlotsMax, bytesMax / TagRemovalTable.slotBytes)
         let larger = max(Self.tagSlotsMin, slotCount * 2)
-        guard slotCount == 0 || larger <= slotsMax else {
-            if continueTagSweep(&maintenance) {
-                return
-            }
-            log.rotate()
-            maintenance.sweepCursor = 0
+        if slotCount == 0 || larger <= slotsMax {
+            reserveForTags(TagRemovalTable.charge(slotCount: larger) - TagRemovalTable.charge(slotCount: slotCount))
+            log.grow(toSlots: larger)
             return
         }
-        reserveForTags(TagRemovalTable.charge(slotCount: larger) - TagRemovalTable.charge(slotCount: slotCount))
-        log.grow(toSlots: larger)
+
+        let hasMore = continueTagSweep(&maintenance)
+        if !hasMore {
+            log.rotate()
+            maintenance.sweepCursor = 0
+        }
     }
 
     private func reserveForTags(_ bytes: Int) {
-        while !shared.budget.pointee.reserve(bytes) {
+        do {
+            try reserveFixed(bytes)
+        } catch {
             // A tag removal must not be lost, so exceed the limit if eviction fails. The regular sweep frees the excess later.
-            do {
-                try makeRoom(forFixed: bytes)
-            } catch {
-                return shared.budget.pointee.forceReserve(bytes)
-            }
+            shared.budget.pointee.forceReserve(bytes)
         }
     }
 
@@ -92,13 +100,14 @@ extension ByteStore {
 
     /// Drops values with removed tags from one range of key hashes. Returns whether any ranges remain.
     private func continueTagSweep(_ maintenance: inout TagRemovalLog.Maintenance) -> Bool {
-        maintenance.sweepCursor = maintenance.sweepCursor.flatMap { dropTaggedValues(from: $0) { $0.hasRemovedTag($1) } }
+        guard let start = maintenance.sweepCursor else { return false }
+        maintenance.sweepCursor = dropTaggedValues(from: start) { shard, entry in shard.hasRemovedTag(entry) }
         return maintenance.sweepCursor != nil
     }
 
     /// Drops the matching tagged values in one slice of the key hashes. Returns the hash at which the next slice begins, if there is one.
     private func dropTaggedValues(from start: UInt64, where isRemoved: (borrowing Shard, EntryRef) -> Bool) -> UInt64? {
-        shard(ofSlot: Int(start >> 18))?.pointee.withLock { shard in
+        shard(ofSlot: StoredHash.slot(at: start))?.pointee.withLock { shard in
             shard.dropTaggedValues(from: start, workMax: Self.tagSweepWorkPerLock, where: isRemoved)
         }
     }

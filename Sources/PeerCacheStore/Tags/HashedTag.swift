@@ -11,13 +11,16 @@ package struct HashedTag: Hashable, Comparable, Sendable {
 
     package var lowerHalf: UInt32 { UInt32(truncatingIfNeeded: rawValue) }
 
-    /// Whether the tag has only the lower half of its hash. Commit a5176cb wrote such tags, and handoffs can keep its values in memory
+    /// Whether the tag has only the lower half of its hash. An older release wrote such tags, and handoffs can keep its values in memory
     /// through any number of rolling deploys. A tag removal must still remove those values.
-    package var isTruncated: Bool { rawValue >> 32 == 0 }
+    package var isTruncated: Bool { (rawValue >> 32) == 0 }
 
     /// Whether two tags have the same name. If either tag is truncated, only the lower halves of the hashes are compared.
     package func matches(_ other: HashedTag) -> Bool {
-        self == other || (isTruncated || other.isTruncated) && lowerHalf == other.lowerHalf
+        if isTruncated || other.isTruncated {
+            return lowerHalf == other.lowerHalf
+        }
+        return self == other
     }
 
     package static func < (left: HashedTag, right: HashedTag) -> Bool {

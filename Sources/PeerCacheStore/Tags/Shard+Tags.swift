@@ -1,6 +1,12 @@
 internal import PeerCacheCore
 
+/// Checks a shard's values against the ``TagRemovalLog``.
 extension Shard {
+    /// Like ``hasRemovedTag(_:)``, but makes no call for an entry without tags.
+    func isRemovedByTag(_ entry: EntryRef) -> Bool {
+        entry.tagCount > 0 && hasRemovedTag(entry)
+    }
+
     /// Whether one of the entry's tags was removed after the value was written.
     @inline(never)
     func hasRemovedTag(_ entry: EntryRef) -> Bool {
@@ -24,8 +30,11 @@ extension Shard {
     /// Calls `body` with the entry's tags. The tags are stored after the key, and always fit into the first chunk.
     func withTags<Result>(_ entry: EntryRef, _ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         let key = key(entry)
-        let end = key.baseAddress.map { $0 + key.count }
-        return body(UnsafeRawBufferPointer(start: end, count: end == nil ? 0 : Int(entry.tagCount) * ValueTags.tagBytes))
+        guard let keyStart = key.baseAddress else {
+            return body(UnsafeRawBufferPointer(start: nil, count: 0))
+        }
+        let tagBytes = Int(entry.tagCount) * ValueTags.tagBytes
+        return body(UnsafeRawBufferPointer(start: keyStart + key.count, count: tagBytes))
     }
 
     /// Returns the stamp that a new write of the key must exceed. If one of the value's tags was removed, the result is higher than the

@@ -30,6 +30,12 @@ package final class TagRemovalLog: Sendable {
             self.rawValue = rawValue
         }
 
+        fileprivate init(rotations: UInt32, changes: UInt32) {
+            rawValue = (UInt64(rotations) << 32) | UInt64(changes)
+        }
+
+        /// Whether the log has never changed.
+        fileprivate var isInitial: Bool { rawValue == 0 }
         fileprivate var rotations: UInt32 { UInt32(truncatingIfNeeded: rawValue >> 32) }
     }
 
@@ -49,6 +55,9 @@ package final class TagRemovalLog: Sendable {
         var rotations: UInt32 = 0
         var changes: UInt32 = 0
     }
+
+    /// A record is discarded by the second rotation after it was added.
+    private static let generations: UInt32 = 2
 
     private let state = Lock(State())
     private let published = Atomic<UInt64>(0)
@@ -79,15 +88,17 @@ package final class TagRemovalLog: Sendable {
     }
 
     func isRemoved(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64, assumeDiscardedMatch: Bool = false) -> Bool {
-        guard !tags.isEmpty, version.rawValue != 0 else { return false }
+        guard !tags.isEmpty, !version.isInitial else { return false }
         return state.withLock { state in
             guard let clocks = state.caches[cache], clock <= clocks.latest else { return false }
             if assumeDiscardedMatch, clock <= clocks.discarded {
                 return true
             }
             return ValueTags.contains(tags) { tag in
-                tag == .wildcard || state.current.removes(tag, in: cache, clock: clock)
-                    || state.previous.removes(tag, in: cache, clock: clock)
+                if tag == .wildcard {
+                    return true
+                }
+                return state.current.removes(tag, in: cache, clock: clock) || state.previous.removes(tag, in: cache, clock: clock)
             }
         }
     }
@@ -95,18 +106,21 @@ package final class TagRemovalLog: Sendable {
     /// Whether a record in the previous generation removes a value that has these tags and was written at `clock`. Such a value must not be
     /// stored, because the sweep for that generation may already have passed the value's key.
     func isRemovedByPreviousGeneration(_ tags: UnsafeRawBufferPointer, in cache: CacheIndex, clock: UInt64) -> Bool {
-        version.rotations > 0
-            && state.withLock { state in ValueTags.contains(tags) { state.previous.removes($0, in: cache, clock: clock) } }
+        guard version.rotations > 0 else { return false }
+        return state.withLock { state in
+            ValueTags.contains(tags) { tag in state.previous.removes(tag, in: cache, clock: clock) }
+        }
     }
 
     /// Whether the log still has every record that was added after version `earlier`.
     package func isComplete(since earlier: Version) -> Bool {
-        version.rotations &- earlier.rotations < 2
+        version.rotations &- earlier.rotations < Self.generations
     }
 
     /// The clock of the latest removal in a cache, or 0 if there was none.
     package func latestClock(in cache: CacheIndex) -> UInt64 {
-        version.rawValue == 0 ? 0 : state.withLock { $0.caches[cache]?.latest ?? 0 }
+        guard !version.isInitial else { return 0 }
+        return state.withLock { $0.caches[cache]?.latest ?? 0 }
     }
 
     /// The highest clock among a cache's discarded removal records, or 0 if none was discarded.
@@ -117,7 +131,8 @@ package final class TagRemovalLog: Sendable {
     /// Returns the records whose clock is at or above `since`, grouped by cache.
     package func records(since: UInt64) -> [CacheIndex: [TagRemovalRecord]] {
         var records: [CacheIndex: [TagRemovalRecord]] = [:]
-        for table in state.withLock({ [$0.previous, $0.current] }) {
+        let tables = state.withLock { [$0.previous, $0.current] }
+        for table in tables {
             table.forEach { cache, record in
                 if record.clock >= since {
                     records[cache, default: []].append(record)
@@ -143,8 +158,10 @@ package final class TagRemovalLog: Sendable {
             if state.previous.contains(record, in: cache) || state.current.contains(record, in: cache) {
                 return true
             }
-            guard state.current.insert(record, in: cache) else { return false }
-            state.caches[cache, default: CacheClocks()].latest = max(state.caches[cache]?.latest ?? 0, record.clock)
+            let isInserted = state.current.insert(record, in: cache)
+            guard isInserted else { return false }
+            let latest = state.caches[cache]?.latest ?? 0
+            state.caches[cache, default: CacheClocks()].latest = max(latest, record.clock)
             publish(&state)
             return true
         }
@@ -152,7 +169,8 @@ package final class TagRemovalLog: Sendable {
 
     func grow(toSlots slotCount: Int) {
         var larger = TagRemovalTable(slotCount: slotCount)
-        state.withLock(\.current).forEach { cache, record in _ = larger.insert(record, in: cache) }
+        let current = state.withLock(\.current)
+        current.forEach { cache, record in _ = larger.insert(record, in: cache) }
         state.withLock { $0.current = larger }
     }
 
@@ -164,7 +182,8 @@ package final class TagRemovalLog: Sendable {
         previous.forEach { cache, record in discarded[cache] = max(discarded[cache] ?? 0, record.clock) }
         state.withLock { state in
             for (cache, clock) in discarded {
-                state.caches[cache, default: CacheClocks()].discarded = max(state.caches[cache]?.discarded ?? 0, clock)
+                let earlier = state.caches[cache]?.discarded ?? 0
+                state.caches[cache, default: CacheClocks()].discarded = max(earlier, clock)
             }
             state.previous = state.current
             state.current = next
@@ -175,11 +194,15 @@ package final class TagRemovalLog: Sendable {
 
     /// Whether the store has already dropped all of a cache's tagged values that were written at or before `clock`.
     func hasDroppedAll(in cache: CacheIndex, through clock: UInt64) -> Bool {
-        state.withLock { $0.caches[cache]?.dropped ?? 0 } >= clock
+        let dropped = state.withLock { $0.caches[cache]?.dropped ?? 0 }
+        return dropped >= clock
     }
 
     func recordDroppedAll(in cache: CacheIndex, through clock: UInt64) {
-        state.withLock { $0.caches[cache, default: CacheClocks()].dropped = max($0.caches[cache]?.dropped ?? 0, clock) }
+        state.withLock { state in
+            let dropped = state.caches[cache]?.dropped ?? 0
+            state.caches[cache, default: CacheClocks()].dropped = max(dropped, clock)
+        }
     }
 
     /// Discards all removals but keeps their memory. Call this if the peer's clock moves backwards, or they would remove new values.
@@ -189,7 +212,7 @@ package final class TagRemovalLog: Sendable {
                 state.current = TagRemovalTable(slotCount: state.current.slotCount)
                 state.previous = TagRemovalTable(slotCount: state.previous.slotCount)
                 state.caches = [:]
-                state.rotations &+= 2
+                state.rotations &+= Self.generations
                 publish(&state)
             }
         }
@@ -198,6 +221,7 @@ package final class TagRemovalLog: Sendable {
     private func publish(_ state: inout State) {
         // The count skips zero, because version zero stands for a log that was never used.
         state.changes = max(1, state.changes &+ 1)
-        published.store(UInt64(state.rotations) << 32 | UInt64(state.changes), ordering: .releasing)
+        let version = Version(rotations: state.rotations, changes: state.changes)
+        published.store(version.rawValue, ordering: .releasing)
     }
 }

@@ -7,6 +7,8 @@ struct TagRemovalTable: Sendable {
         /// Zero marks an empty slot.
         var clock: UInt64 = 0
         var cache = CacheIndex(0)
+
+        var isEmpty: Bool { clock == 0 }
     }
 
     static let slotBytes = MemoryLayout<Slot>.stride
@@ -22,23 +24,32 @@ struct TagRemovalTable: Sendable {
     var slotCount: Int { slots.count }
 
     static func charge(slotCount: Int) -> Int {
-        slotCount == 0 ? 0 : MallocSize.charge(32 + slotCount * slotBytes)
+        guard slotCount > 0 else { return 0 }
+        let arrayHeaderBytes = 32
+        return MallocSize.charge(arrayHeaderBytes + slotCount * slotBytes)
     }
 
+    /// Whether a record in the table removes a value that has this tag and was written at `clock`.
     func removes(_ tag: HashedTag, in cache: CacheIndex, clock: UInt64) -> Bool {
-        count > 0 && slots[probe(tag) { $0.cache == cache && $0.clock >= clock && $0.tag.matches(tag) }].clock != 0
+        guard count > 0 else { return false }
+        let index = probe(tag) { slot in
+            slot.cache == cache && slot.clock >= clock && slot.tag.matches(tag)
+        }
+        return !slots[index].isEmpty
     }
 
     /// Whether the table has this record, or a later one for the same tag.
     func contains(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
-        count > 0 && slots[probe(record.tag) { $0.cache == cache && $0.tag == record.tag }].clock >= record.clock
+        guard count > 0 else { return false }
+        let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
+        return slots[index].clock >= record.clock
     }
 
     /// Adds a record, or raises the clock of an existing one. Returns false if the table is full.
     mutating func insert(_ record: TagRemovalRecord, in cache: CacheIndex) -> Bool {
         guard !slots.isEmpty else { return false }
         let index = probe(record.tag) { $0.cache == cache && $0.tag == record.tag }
-        if slots[index].clock == 0 {
+        if slots[index].isEmpty {
             guard count < slots.count / 2 else { return false }
             count += 1
         }
@@ -47,7 +58,7 @@ struct TagRemovalTable: Sendable {
     }
 
     func forEach(_ body: (CacheIndex, TagRemovalRecord) -> Void) {
-        for slot in slots where slot.clock != 0 {
+        for slot in slots where !slot.isEmpty {
             body(slot.cache, TagRemovalRecord(tag: slot.tag, clock: slot.clock))
         }
     }
@@ -55,8 +66,9 @@ struct TagRemovalTable: Sendable {
     /// Returns the index of the first matching slot in the tag's probe sequence, or of the empty slot that ends the sequence.
     private func probe(_ tag: HashedTag, matching isMatch: (Slot) -> Bool) -> Int {
         let mask = slots.count - 1
-        var index = Int(truncatingIfNeeded: (UInt64(tag.lowerHalf) &* 0x9E37_79B9_7F4A_7C15) >> 32) & mask
-        while slots[index].clock != 0, !isMatch(slots[index]) {
+        let mixed = UInt64(tag.lowerHalf) &* 0x9E37_79B9_7F4A_7C15  // The factor is 2^64 divided by the golden ratio.
+        var index = Int(truncatingIfNeeded: mixed >> 32) & mask
+        while !slots[index].isEmpty, !isMatch(slots[index]) {
             index = (index + 1) & mask
         }
         return index

@@ -22,7 +22,8 @@ package struct ValueTags: Hashable, Sendable {
             sorted = [.wildcard]
         }
         if let last = sorted.last {
-            sorted += repeatElement(last, count: Self.length(ofCode: Self.code(forLength: sorted.count)) - sorted.count)
+            let padding = Self.paddedLength(sorted.count) - sorted.count
+            sorted += repeatElement(last, count: padding)
         }
         bytes = sorted.map(\.rawValue.littleEndian).withUnsafeBytes { Array($0) }
     }
@@ -37,12 +38,12 @@ package struct ValueTags: Hashable, Sendable {
 
     package var tags: [HashedTag] {
         var tags: [HashedTag] = []
-        _ = bytes.withUnsafeBytes { bytes in
-            Self.contains(bytes) { tag in
-                if tag != tags.last {
+        bytes.withUnsafeBytes { bytes in
+            for offset in stride(from: 0, to: bytes.count, by: Self.tagBytes) {
+                let tag = Self.tag(in: bytes, at: offset)
+                if tag != tags.last {  // Skip the padding.
                     tags.append(tag)
                 }
-                return false
             }
         }
         return tags
@@ -51,13 +52,13 @@ package struct ValueTags: Hashable, Sendable {
     package var count: Int { tags.count }
 
     package static func isValid(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        bytes.isEmpty || bytes.count == length(ofCode: code(forLength: bytes.count / tagBytes)) * tagBytes
+        bytes.isEmpty || bytes.count == paddedLength(bytes.count / tagBytes) * tagBytes
     }
 
     static func contains(_ bytes: UnsafeRawBufferPointer, where predicate: (HashedTag) -> Bool) -> Bool {
         var offset = 0
         while offset + tagBytes <= bytes.count {
-            if predicate(HashedTag(rawValue: UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))) {
+            if predicate(tag(in: bytes, at: offset)) {
                 return true
             }
             offset += tagBytes
@@ -65,19 +66,36 @@ package struct ValueTags: Hashable, Sendable {
         return false
     }
 
+    private static func tag(in bytes: UnsafeRawBufferPointer, at offset: Int) -> HashedTag {
+        let word = bytes.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+        return HashedTag(rawValue: UInt64(littleEndian: word))
+    }
+
     // MARK: Length codes
+
+    static let codeMax: UInt32 = 0b1111
+
+    private static func paddedLength(_ count: Int) -> Int {
+        length(ofCode: code(forLength: count))
+    }
 
     /// Decodes a four-bit length code. The result is the number of tags in the list, including its padding.
     @inline(__always)
     static func length(ofCode code: UInt32) -> Int {
-        code < 2 ? Int(code) : Int((2 | code & 1) &<< (code &>> 1 &- 1))
+        if code < 2 {
+            return Int(code)
+        }
+        // Even codes stand for 2, 4, 8 and so on. Odd codes stand for 3, 6, 12 and so on.
+        let base: UInt32 = code.isMultiple(of: 2) ? 2 : 3
+        let doublings = code / 2 &- 1
+        return Int(base &<< doublings)
     }
 
     /// Returns the four-bit code of the shortest supported length that can hold `length` tags. If none can, returns the highest code.
     @inline(__always)
     static func code(forLength length: Int) -> UInt32 {
         var code: UInt32 = 0
-        while code < 15, Self.length(ofCode: code) < length {
+        while code < codeMax, Self.length(ofCode: code) < length {
             code &+= 1
         }
         return code
@@ -96,6 +114,7 @@ extension EntryInfo {
 
     /// Returns the range of the value within the entry's content. If `withTags` is set, the range also covers the tags before the value.
     func range(withTags: Bool) -> Range<Int> {
-        (withTags ? 0 : tagBytes)..<tagBytes + valueBytes
+        let start = withTags ? 0 : tagBytes
+        return start..<(tagBytes + valueBytes)
     }
 }

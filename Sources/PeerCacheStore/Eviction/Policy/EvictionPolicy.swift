@@ -176,7 +176,12 @@ package struct EvictionPolicy: ~Copyable {
     /// Resizes the sketch by one step, allocating and copying at most 16 KiB. If allocation fails, it keeps its size and returns `false`.
     @discardableResult
     package mutating func resize(_ memory: some PolicyMemory) -> Bool {
-        kind == .lru || tinyLFU.resize(memory)
+        switch kind {
+        case .lru:
+            true
+        case .tinyLFU:
+            tinyLFU.resize(memory)
+        }
     }
 
     /// Frees the sketch. This must be called before the policy is destroyed. The policy remains usable afterwards.

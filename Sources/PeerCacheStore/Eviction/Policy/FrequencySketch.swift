@@ -5,10 +5,27 @@
 /// into four rows of two words, and the key has one counter in each row. Five bits of the key's hash select that counter.
 struct FrequencySketch: ~Copyable {
     private static let wordsPerLine = 8
+    private static let rows = 4
+    private static let wordsPerRow = 2
+    private static let counterBits: UInt64 = 4
+    private static let counterMax: UInt64 = 15
+    /// The number of lines that one step of a halving covers.
     private static let linesPerSlice = 64
-    private static let resetMask: UInt64 = 0x7777_7777_7777_7777
+    /// After a word has been shifted right, this clears the bit that each counter received from its neighbour.
+    private static let halvingMask: UInt64 = 0x7777_7777_7777_7777
     /// The counters are halved when `increments` reaches this many times the number of words. Each halving also halves `increments`.
     private static let incrementsPerWord = 10
+
+    /// The position of one counter in a line.
+    private struct Counter {
+        /// The position of the counter's word, in bytes.
+        var offset: Int
+        var shift: UInt64
+
+        func value(in word: UInt64) -> UInt64 {
+            (word &>> shift) & FrequencySketch.counterMax
+        }
+    }
 
     private var table = LineTable()
     private var increments = 0
@@ -25,12 +42,13 @@ struct FrequencySketch: ~Copyable {
     @inline(__always)
     func frequency(_ hash: UInt32) -> Int {
         guard !isEmpty else { return 0 }
-        let words = table.line(hash)
-        let remix = Self.remix(hash)
-        var lowest: UInt64 = 15
-        for row in 0..<4 {
-            let (word, shift) = Self.counter(remix, row)
-            lowest = min(lowest, RelaxedAtomics.load(words + word &* 8) &>> shift & 15)
+        let line = table.line(hash)
+        let mixedHash = Self.remix(hash)
+        var lowest = Self.counterMax
+        for row in 0..<Self.rows {
+            let counter = Self.counter(mixedHash, row: row)
+            let word = RelaxedAtomics.load(line + counter.offset)
+            lowest = min(lowest, counter.value(in: word))
         }
         return Int(truncatingIfNeeded: lowest)
     }
@@ -39,17 +57,18 @@ struct FrequencySketch: ~Copyable {
     @inline(__always)
     mutating func add(_ uses: UInt64, to hash: UInt32) {
         guard !isEmpty else { return }
-        let words = table.line(hash)
-        let remix = Self.remix(hash)
+        let line = table.line(hash)
+        let mixedHash = Self.remix(hash)
         var added: UInt64 = 0
-        for row in 0..<4 {
-            let (word, shift) = Self.counter(remix, row)
-            let counters = RelaxedAtomics.load(words + word &* 8)
-            let room = min(uses, 15 &- counters &>> shift & 15)
-            RelaxedAtomics.store(words + word &* 8, counters &+ room &<< shift)
-            added = max(added, room)
+        for row in 0..<Self.rows {
+            let counter = Self.counter(mixedHash, row: row)
+            let word = RelaxedAtomics.load(line + counter.offset)
+            let increment = min(uses, Self.counterMax &- counter.value(in: word))
+            RelaxedAtomics.store(line + counter.offset, word &+ (increment &<< counter.shift))
+            added = max(added, increment)
         }
         increments &+= Int(truncatingIfNeeded: added)
+
         if halvingNext < halvingEnd {
             halveSlice()
         } else if increments >= table.lines &* Self.wordsPerLine &* Self.incrementsPerWord {
@@ -87,15 +106,18 @@ struct FrequencySketch: ~Copyable {
     /// Scrambles a hash, so that a key's counters are chosen independently of its line. This is the finalizer of Appleby's MurmurHash3.
     @inline(__always)
     private static func remix(_ hash: UInt32) -> UInt32 {
-        var mixed = (hash ^ hash &>> 16) &* 0x85EB_CA6B
-        mixed = (mixed ^ mixed &>> 13) &* 0xC2B2_AE35
-        return mixed ^ mixed &>> 16
+        var mixed = (hash ^ (hash &>> 16)) &* 0x85EB_CA6B
+        mixed = (mixed ^ (mixed &>> 13)) &* 0xC2B2_AE35
+        return mixed ^ (mixed &>> 16)
     }
 
+    /// Each row uses one byte of the mixed hash. Its lowest bit selects one of the row's two words, and the next four select a counter.
     @inline(__always)
-    private static func counter(_ remix: UInt32, _ row: Int) -> (word: Int, shift: UInt64) {
-        let byte = remix &>> UInt32(truncatingIfNeeded: row &* 8)
-        return (row &* 2 &+ Int(byte & 1), UInt64(byte &>> 1 & 15) &* 4)
+    private static func counter(_ mixedHash: UInt32, row: Int) -> Counter {
+        let byte = mixedHash &>> UInt32(truncatingIfNeeded: row &* UInt8.bitWidth)
+        let word = row &* wordsPerRow &+ Int(byte & 1)
+        let counterInWord = UInt64((byte &>> 1) & 0b1111)
+        return Counter(offset: word &* RelaxedAtomics.wordBytes, shift: counterInWord &* counterBits)
     }
 
     /// Halves the next 4 KiB of counters, which serve about 500 entries. While a halving is in progress, keys that it has not yet reached
@@ -103,9 +125,11 @@ struct FrequencySketch: ~Copyable {
     private mutating func halveSlice() {
         let end = min(halvingNext &+ Self.linesPerSlice, halvingEnd)
         while halvingNext < end {
-            let words = table.line(at: halvingNext)
+            let line = table.line(at: halvingNext)
             for word in 0..<Self.wordsPerLine {
-                RelaxedAtomics.store(words + word &* 8, RelaxedAtomics.load(words + word &* 8) &>> 1 & Self.resetMask)
+                let address = line + word &* RelaxedAtomics.wordBytes
+                let halved = (RelaxedAtomics.load(address) &>> 1) & Self.halvingMask
+                RelaxedAtomics.store(address, halved)
             }
             halvingNext &+= 1
         }

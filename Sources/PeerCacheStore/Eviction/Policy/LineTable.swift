@@ -8,8 +8,9 @@
 struct LineTable: ~Copyable {
     static let lineBytes = 64
     static let pieceBytes = 16 << 10
-    private static let pieceLines = pieceBytes / lineBytes
-    private static let stepLines = 8
+    static let pieceLines = pieceBytes / lineBytes
+    static let stepLines = 8
+    private static let directoryBytesMin = 64
 
     private(set) var lines = 0
     /// The bytes allocated, including the directory.
@@ -28,15 +29,20 @@ struct LineTable: ~Copyable {
     /// Returns the line for a hash. The table must not be empty.
     @inline(__always)
     func line(_ hash: UInt32) -> UnsafeMutableRawPointer {
-        let index = hash & mask
-        return line(at: Int(index < UInt32(truncatingIfNeeded: lines) ? index : index & (mask >> 1)))
+        var index = hash & mask
+        if index >= UInt32(truncatingIfNeeded: lines) {
+            // That line has not been added yet, so its keys are still in the line whose index has one bit less.
+            index &= mask >> 1
+        }
+        return line(at: Int(index))
     }
 
     @inline(__always)
     func line(at index: Int) -> UnsafeMutableRawPointer {
         assert(index < lines)
         // A table that has lines always has a directory.
-        return directory.unsafelyUnwrapped[index / Self.pieceLines] + index % Self.pieceLines * Self.lineBytes
+        let piece = directory.unsafelyUnwrapped[index / Self.pieceLines]
+        return piece + (index % Self.pieceLines) * Self.lineBytes
     }
 
     @inline(__always)
@@ -59,7 +65,10 @@ struct LineTable: ~Copyable {
             return addPiece(lines: Self.pieceLines, memory)
         }
         let lines = min(rounded, Self.pieceLines)
-        return pieces == 0 ? addPiece(lines: lines, memory) : enlargePiece(lines: lines, memory)
+        if pieces == 0 {
+            return addPiece(lines: lines, memory)
+        }
+        return enlargePiece(lines: lines, memory)
     }
 
     mutating func removeAll(_ memory: some PolicyMemory) {
@@ -71,15 +80,20 @@ struct LineTable: ~Copyable {
     /// Rounds a line count to a supported size. Above 16 KiB, a piece is added only if at least three quarters of the piece are needed.
     @inline(__always)
     private static func rounded(_ wanted: Int) -> Int {
-        wanted <= pieceLines
-            ? (wanted &+ (stepLines &- 1)) / stepLines &* stepLines
-            : (wanted &+ pieceLines / 4) / pieceLines &* pieceLines
+        if wanted <= pieceLines {
+            let steps = (wanted &+ (stepLines &- 1)) / stepLines
+            return steps &* stepLines
+        }
+        let pieces = (wanted &+ pieceLines / 4) / pieceLines
+        return pieces &* pieceLines
     }
 
     // MARK: Steps
 
     private mutating func addPiece(lines added: Int, _ memory: some PolicyMemory) -> Bool {
-        guard lines + added <= Int(Int32.max), enlargeDirectoryIfFull(memory), let directory else { return false }
+        guard lines + added <= Int(Int32.max) else { return false }
+        let hasDirectoryRoom = enlargeDirectoryIfFull(memory)
+        guard hasDirectoryRoom, let directory else { return false }
         guard let piece = memory.allocateLines(bytes: added * Self.lineBytes) else {
             if pieces == 0 {
                 removeDirectory(memory)
@@ -108,11 +122,11 @@ struct LineTable: ~Copyable {
         setLines(lines + added)
         for index in first..<lines {
             if index == 0 {
-                for word in 0..<Self.lineBytes / 8 {
-                    RelaxedAtomics.store(line(at: 0) + word * 8, 0)
+                for offset in stride(from: 0, to: Self.lineBytes, by: RelaxedAtomics.wordBytes) {
+                    RelaxedAtomics.store(line(at: 0) + offset, 0)
                 }
             } else {
-                let topBit = 1 << (Int.bitWidth - 1 - index.leadingZeroBitCount)
+                let topBit = 1 << index.highestBit
                 RelaxedAtomics.copy(to: line(at: index), from: line(at: index - topBit), bytes: Self.lineBytes)
             }
         }
@@ -120,7 +134,12 @@ struct LineTable: ~Copyable {
 
     private mutating func setLines(_ count: Int) {
         lines = count
-        mask = count == 0 ? 0 : UInt32(truncatingIfNeeded: (2 << (Int.bitWidth - 1 - count.leadingZeroBitCount)) - 1)
+        if count == 0 {
+            mask = 0
+        } else {
+            let nextPowerOfTwo = 2 << count.highestBit
+            mask = UInt32(truncatingIfNeeded: nextPowerOfTwo - 1)
+        }
     }
 
     private mutating func removePiece(_ memory: some PolicyMemory) {
@@ -140,7 +159,7 @@ struct LineTable: ~Copyable {
     private mutating func enlargeDirectoryIfFull(_ memory: some PolicyMemory) -> Bool {
         let pointerBytes = MemoryLayout<UnsafeMutableRawPointer>.stride
         guard pieces * pointerBytes == directoryBytes else { return true }
-        let larger = max(64, directoryBytes * 2)
+        let larger = max(Self.directoryBytesMin, directoryBytes * 2)
         guard let allocated = memory.allocate(bytes: larger) else { return false }
         let pointers = allocated.bindMemory(to: UnsafeMutableRawPointer.self, capacity: larger / pointerBytes)
         if let directory {

@@ -34,7 +34,11 @@ package enum PolicyState {
     /// Returns an entry's state after a ``PolicyKind/tinyLFU`` hit. If the hit changes nothing, this returns `nil` and no lock is needed.
     @inline(__always)
     package static func afterHit(_ state: UInt8) -> UInt8? {
-        state & frequencyMask == frequencyMask ? nil : state &+ (1 << frequencyShift)
+        let isSaturated = (state & frequencyMask) == frequencyMask
+        if isSaturated {
+            return nil
+        }
+        return state &+ (1 << frequencyShift)
     }
 }
 

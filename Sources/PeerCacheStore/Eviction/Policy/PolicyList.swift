@@ -24,7 +24,8 @@ package struct PolicyList {
     /// Adds an entry at the back, where it is the next to be evicted.
     mutating func pushBack(_ handle: UInt32, _ entries: some PolicyEntries) {
         guard back != 0 else {
-            return pushFront(handle, entries)
+            pushFront(handle, entries)
+            return
         }
         entries.setQueue(handle, queue)
         entries.setOlder(handle, 0)
@@ -55,7 +56,8 @@ package struct PolicyList {
     /// Returns the oldest entry other than `spared`, or 0 if there is none.
     @inline(__always)
     func last(sparing spared: UInt32, _ entries: some PolicyEntries) -> UInt32 {
-        back == spared && back != 0 ? entries.newer(back) : back
+        guard back != 0, back == spared else { return back }
+        return entries.newer(back)
     }
 
     mutating func costChanged(by difference: Int) {

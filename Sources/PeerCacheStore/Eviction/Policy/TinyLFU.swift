@@ -9,6 +9,8 @@
 struct TinyLFU: ~Copyable {
     /// The maximum number of entries examined to find a victim. At this limit, even a recently used entry may be evicted.
     static let scanMax = 256
+    /// An insert moves at most this many entries from the window to the main queue, to bound its work.
+    private static let movesPerInsert = 2
 
     private(set) var window = PolicyList(queue: 1)
     private(set) var main = PolicyList(queue: 2)
@@ -38,15 +40,20 @@ struct TinyLFU: ~Copyable {
 
     mutating func inserted(_ handle: UInt32, explicit: Bool, era: UInt8, _ entries: some PolicyEntries) {
         entries.setEra(handle, era)
-        entries.setState(handle, explicit ? PolicyState.admitted : 0, mask: PolicyState.admitted | PolicyState.frequencyMask)
+        let state = explicit ? PolicyState.admitted : 0
+        entries.setState(handle, state, mask: PolicyState.admitted | PolicyState.frequencyMask)
         sketch.add(1, to: entries.hash(handle))
         detectShift(inserting: entries.hash(handle), era: era, entries)
         window.pushFront(handle, entries)
         capacity = max(capacity, cost)
         climber.missed(entries: count)
-        // While the main queue has room, entries move there without passing the admission filter. Move at most two, to bound the work.
-        for _ in 0..<2 where window.cost > windowCostMax && window.back != handle && hasRoom(for: window.back, entries) {
-            moveToMain(window.back, entries)
+
+        // While the main queue has room, entries move there without passing the admission filter.
+        for _ in 0..<Self.movesPerInsert {
+            let oldest = window.back
+            guard window.cost > windowCostMax, oldest != handle else { break }
+            guard hasRoom(for: oldest, entries) else { break }
+            moveToMain(oldest, entries)
         }
     }
 
@@ -56,11 +63,13 @@ struct TinyLFU: ~Copyable {
         shift.inserted()
         guard let age = rejected.age(hash, era: era), main.back != 0 else { return }
         if shift.isDetected {
-            return shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era)
+            shift.rejectedKeyReturned(age: age, idleSince: shift.idleSince, era: era)
+            return
         }
         // The miss suggests a new working set only if this is the key's second use, and the admission filter would reject the key again.
         let frequency = sketch.frequency(hash)
-        guard frequency <= 2, entries.frequency(main.back) == 0, uses(main.back, entries) > frequency else { return }
+        guard frequency <= 2 else { return }
+        guard entries.frequency(main.back) == 0, uses(main.back, entries) > frequency else { return }
         shift.rejectedKeyReturned(age: age, idleSince: entries.era(main.back), era: era)
     }
 
@@ -125,49 +134,82 @@ struct TinyLFU: ~Copyable {
         var scanned = 0
         while true {
             scanned &+= 1
-            let isLast = scanned >= Self.scanMax
+            let mayContinue = scanned < Self.scanMax
             let candidate = window.last(sparing: spared, entries)
             let mainVictim = main.last(sparing: spared, entries)
-            if candidate != 0, mainVictim == 0 || window.cost &+ incoming > windowMax {
-                if !isLast, requeueIfUsed(candidate, era: era, entries) {
-                    continue
-                }
-                if !isLast, hasRoom(for: candidate, entries) {
-                    moveToMain(candidate, entries)
-                    continue
-                }
-                if mainVictim == 0 {
-                    return candidate
-                }
-                if !isLast, requeueIfUsed(mainVictim, era: era, entries) {
-                    continue
-                }
-                if shift.isDetected {
-                    return mainVictim
-                }
-                guard isAdmitted(candidate, insteadOf: mainVictim, entries) else {
-                    let hash = entries.hash(candidate)
-                    if RejectedKeys.isSampled(hash, entries: count) {
-                        rejected.record(hash, era: entries.era(candidate))
-                    }
-                    return candidate
-                }
-                moveToMain(candidate, entries)
-                if isLast || sketch.isEmpty {
-                    return mainVictim
-                }
-                continue
+            let isWindowFull = window.cost &+ incoming > windowMax
+
+            let step: ScanStep
+            if candidate != 0 && (mainVictim == 0 || isWindowFull) {
+                step = examineWindow(candidate: candidate, mainVictim: mainVictim, mayContinue: mayContinue, era: era, entries)
+            } else if mainVictim != 0, mayContinue {
+                step = examineMain(victim: mainVictim, windowMax: windowMax, era: era, entries)
+            } else {
+                step = .evict(mainVictim)
             }
-            if !isLast, mainVictim != 0, requeueIfUsed(mainVictim, era: era, entries) {
-                continue
+            if case .evict(let handle) = step {
+                return handle
             }
-            // If the main queue is too large and the window has room, move `mainVictim` to the window to compete for admission again.
-            guard mainVictim != 0, !isLast, main.cost > capacity &- windowMax, window.cost &+ entries.cost(mainVictim) <= windowMax else {
-                return mainVictim
-            }
-            main.remove(mainVictim, entries)
-            window.pushBack(mainVictim, entries)
         }
+    }
+
+    /// The outcome of examining the back of a queue.
+    private enum ScanStep {
+        case evict(UInt32)
+        /// An entry has moved, so the search continues with the new backs of the queues.
+        case moved
+    }
+
+    /// Decides whether the window's oldest entry stays in the window, moves on to the main queue, or is evicted.
+    /// - Parameter mayContinue: `false` in the last step of a search, which must choose a victim.
+    private mutating func examineWindow(
+        candidate: UInt32,
+        mainVictim: UInt32,
+        mayContinue: Bool,
+        era: UInt8,
+        _ entries: some PolicyEntries
+    ) -> ScanStep {
+        if mayContinue, requeueIfUsed(candidate, era: era, entries) {
+            return .moved
+        }
+        if mayContinue, hasRoom(for: candidate, entries) {
+            moveToMain(candidate, entries)
+            return .moved
+        }
+        if mainVictim == 0 {
+            return .evict(candidate)
+        }
+        if mayContinue, requeueIfUsed(mainVictim, era: era, entries) {
+            return .moved
+        }
+        if shift.isDetected {
+            return .evict(mainVictim)
+        }
+
+        guard isAdmitted(candidate, insteadOf: mainVictim, entries) else {
+            let hash = entries.hash(candidate)
+            if RejectedKeys.isSampled(hash, entries: count) {
+                rejected.record(hash, era: entries.era(candidate))
+            }
+            return .evict(candidate)
+        }
+        moveToMain(candidate, entries)
+        return mayContinue && !sketch.isEmpty ? .moved : .evict(mainVictim)
+    }
+
+    /// Decides whether the main queue's oldest entry gets another chance or is evicted.
+    private mutating func examineMain(victim: UInt32, windowMax: Int, era: UInt8, _ entries: some PolicyEntries) -> ScanStep {
+        if requeueIfUsed(victim, era: era, entries) {
+            return .moved
+        }
+        // If the main queue is too large and the window has room, move the entry to the window to compete for admission again.
+        let isMainTooLarge = main.cost > capacity &- windowMax
+        guard isMainTooLarge, window.cost &+ entries.cost(victim) <= windowMax else {
+            return .evict(victim)
+        }
+        main.remove(victim, entries)
+        window.pushBack(victim, entries)
+        return .moved
     }
 
     /// Gives an entry a second chance if it has had a hit while in its queue. Returns whether the entry was moved to the front.
@@ -188,7 +230,11 @@ struct TinyLFU: ~Copyable {
 
     /// Returns whether `candidate` may displace `mainVictim`. Explicit writes are always admitted, because they may not be reloadable.
     private func isAdmitted(_ candidate: UInt32, insteadOf mainVictim: UInt32, _ entries: some PolicyEntries) -> Bool {
-        entries.state(candidate) & PolicyState.admitted != 0 || sketch.isEmpty || uses(candidate, entries) > uses(mainVictim, entries)
+        let isExplicit = (entries.state(candidate) & PolicyState.admitted) != 0
+        if isExplicit || sketch.isEmpty {
+            return true
+        }
+        return uses(candidate, entries) > uses(mainVictim, entries)
     }
 
     private func uses(_ handle: UInt32, _ entries: some PolicyEntries) -> Int {

@@ -47,7 +47,12 @@ struct WindowClimber {
             step *= -Self.reversalDecay
         }
         windowFraction = min(Self.windowFractionMax, max(Self.windowFractionMin, windowFraction + step))
-        step = abs(change) >= Self.restartThreshold ? (step < 0 ? -Self.stepMax : Self.stepMax) : step * Self.stepDecay
+
+        if abs(change) >= Self.restartThreshold {
+            step = step < 0 ? -Self.stepMax : Self.stepMax
+        } else {
+            step *= Self.stepDecay
+        }
         lastRatio = ratio
         hits = 0
         misses = 0
