@@ -1,10 +1,3 @@
-/// The error thrown when a `GossipMachine` is created with an invalid record for the local peer.
-package struct OwnRecordError: Error, Hashable, Sendable, CustomStringConvertible {
-    package var problem: RecordProblem
-
-    package var description: String { "The local peer's member record is invalid (\(problem))." }
-}
-
 /// The timers, options and limits of a `GossipMachine`. The defaults are those of the standard profile.
 package struct GossipConfiguration: Hashable, Sendable {
     /// Whether this peer follows the member table without being a member. An observer does not probe, vote or send updates.

@@ -1,55 +1,5 @@
 internal import PeerCacheCore
 
-extension Member {
-    /// Decides which status wins if two entries have the same incarnation. `leaving` must outrank `suspect`, because suspects own slots and
-    /// leaving members do not. Otherwise, suspecting a leaving member would assign slots to it again.
-    private var rank: Int {
-        switch status {
-        case .alive:
-            0
-        case .suspect:
-            1
-        case .leaving:
-            2
-        case .dead:
-            3
-        case .left:
-            4
-        }
-    }
-
-    /// Merges two entries for the same member. `left` always wins. Otherwise the higher incarnation wins, and then the higher `rank`.
-    /// Merging is commutative and idempotent, so tables converge regardless of message order.
-    ///
-    /// If two processes share an ID, they can issue different records with the same incarnation. The merge then keeps the record that
-    /// arrived first, and ``GossipMachine/handleUpdateAboutSelf(_:)`` resolves the conflict.
-    func merged(with other: Member) -> Member {
-        let newer = other.record.incarnation > record.incarnation ? other : self
-        if status == .left || other.status == .left {
-            let since = max(status == .left ? since : 0, other.status == .left ? other.since : 0)
-            return Member(newer.record, status: .left, since: since)
-        }
-        if record.incarnation != other.record.incarnation {
-            return newer
-        }
-        // If two peers both declared the member dead, use the later timestamp, so that all peers purge the member at the same hour.
-        let local = (rank, since, cause?.rawValue ?? 0)
-        let remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
-        let winner = remote > local ? other : self
-        return Member(record, status: winner.status, cause: winner.cause, since: winner.since)
-    }
-}
-
-extension MemberRecord {
-    /// Whether the records differ at most in incarnation and timestamp. If so, the newer record is only a refutation, not an update.
-    func hasSameContents(as other: MemberRecord) -> Bool {
-        var same = other
-        same.incarnation = incarnation
-        same.hlc = hlc
-        return self == same
-    }
-}
-
 extension GossipMachine {
     private static let fetchesPerMessage = 64
 

@@ -36,56 +36,13 @@ package struct MemberRecord: Hashable, Sendable {
     }
 }
 
-/// The status of a member in the table.
-package enum MemberStatus: UInt8, Sendable, Hashable {
-    case alive
-    case suspect
-    case leaving
-    case left
-    case dead
 
-    /// Whether the member is part of the placement, and so can hold slots.
-    package var isPlaced: Bool { self == .alive || self == .suspect }
-
-    /// Whether the member's process is believed to be running, so that peers keep connections to it.
-    package var isPresent: Bool { self != .left && self != .dead }
-}
-
-/// Why a member was declared dead.
-package enum DeathCause: UInt8, Sendable, Hashable {
-    /// The member did not respond to direct or indirect probes, new connections or challenges.
-    case silent
-    /// A majority of the member's watchers saw its connections close and new ones being refused.
-    case crashed
-    /// Another peer of this cluster responded at the member's address, and the member did not respond to challenges.
-    case replaced
-}
-
-/// An entry in the member table, which combines a peer's record with its status.
-package struct Member: Hashable, Sendable {
-    package var record: MemberRecord
-    package var status: MemberStatus
-    /// The cause of death, which is set if and only if `status` is `dead`.
-    package var cause: DeathCause?
-    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. The member is purged at the first full
-    /// hour that is 24 hours or more after this reading. The reading is gossiped, so that all peers purge the member at the same moment.
-    package var since: UInt64
-
-    package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
-        self.record = record
-        self.status = status
-        self.cause = cause
-        self.since = since
-    }
-}
-
-extension Collection<Member> {
-    /// The members that have not been replaced by another live member at the same address, as happens after a restart. O(members).
-    package var withoutSuccessor: [Member] {
-        var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
-        for member in self where member.status == .alive {
-            liveMemberByAddress[member.record.address] = member.record.id
-        }
-        return filter { member in liveMemberByAddress[member.record.address].map { $0 == member.record.id } ?? true }
+extension MemberRecord {
+    /// Whether the records differ at most in incarnation and timestamp. If so, the newer record is only a refutation, not an update.
+    func hasSameContents(as other: MemberRecord) -> Bool {
+        var same = other
+        same.incarnation = incarnation
+        same.hlc = hlc
+        return self == same
     }
 }

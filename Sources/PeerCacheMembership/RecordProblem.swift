@@ -52,3 +52,10 @@ extension MemberRecord {
         return encodedBytesBound > Self.encodedBytesMax ? .size : nil
     }
 }
+
+/// The error thrown when a `GossipMachine` is created with an invalid record for the local peer.
+package struct OwnRecordError: Error, Hashable, Sendable, CustomStringConvertible {
+    package var problem: RecordProblem
+
+    package var description: String { "The local peer's member record is invalid (\(problem))." }
+}

@@ -3,7 +3,6 @@ internal import NIOCore
 internal import NIOPosix
 internal import PeerCacheCore
 internal import PeerCacheMembership
-internal import PeerCacheProtocol
 
 #if canImport(Glibc)
 internal import Glibc
@@ -145,7 +144,7 @@ extension PeerTransport {
         return true
     }
 
-    private func report(_ id: ConnectionID, _ evidence: Outcome) {
+    func report(_ id: ConnectionID, _ evidence: Outcome) {
         state.withLock { $0.hellos[id] = nil }
         onOutcome(id, evidence)
         membership?.handle(.connection(id, evidence))
@@ -179,133 +178,5 @@ extension PeerTransport {
             self.directory.changes.notify()
         }
         return true
-    }
-}
-
-/// The methods that channel handlers call on their event loops.
-extension PeerTransport {
-    var limits: ConnectionLimits { configuration.limits }
-    var usesTLS: Bool { configuration.tls != nil }
-
-    /// The hello frame to send. It contains this peer's latest record, because refuting a suspicion raises the record's incarnation.
-    var localHello: WireHello {
-        let (membership, hello) = state.withLock { ($0.membership, $0.hello) }
-        var current = hello ?? WireHello(record: configuration.record, settings: configuration.settings)
-        if let membership {
-            current.record = membership.myRecord
-        }
-        current.developmentScope = configuration.developmentScope
-        current.clockWeight = clock.weight(members: recentlyActivePeerCount)
-        return current
-    }
-
-    /// Whether a peer may connect in development mode. A peer without a scope may, because this one may be replacing it in a deploy.
-    func acceptsDevelopmentScope(of hello: WireHello, role: PeerRole) -> Bool {
-        guard let ownScope = configuration.developmentScope else { return true }
-        if let scope = hello.developmentScope {
-            return scope == ownScope
-        }
-        // An observer cannot link two scopes, because it is not a member.
-        guard role == .peer else { return true }
-        let hasWarned = state.withLock { exchange(&$0.hasWarnedOfUnscopedPeer, with: true) }
-        if !hasWarned {
-            configuration.logger.warning(
-                """
-                Joined an instance that does not keep users and checkouts apart, probably of an earlier PeerCache release; \
-                stop or upgrade it, or use another cluster name
-                """,
-                metadata: [LogKey.address.rawValue: "\(hello.record.address)"]
-            )
-        }
-        return true
-    }
-
-    /// Whether the rate limit allows the listener to perform an X25519 agreement with a client at this IP address.
-    func allowsKeyAgreement(with host: String) -> Bool {
-        admission.allowsKeyAgreement(with: host, nowNanoseconds: ClusterClock.monotonicNanoseconds)
-    }
-
-    /// Records that the listener is answering this hello. ``isSelfDial(_:_:)`` uses this to detect that the process has dialled itself.
-    func recordHello(_ hello: [UInt8]) {
-        state.withLock { state in
-            guard let entry = state.hellos.first(where: { $0.value.bytes == hello }) else { return }
-            state.hellos[entry.key]?.wasReceivedLocally = true
-        }
-    }
-
-    /// Whether this process has dialled itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. This
-    /// method also checks that our own listener received the dial's hello, which contains a unique nonce.
-    func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
-        peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
-    }
-
-    /// Admits an observer, or returns `false` if there are too many. The observer counts against the limit until its connection closes.
-    func admitObserver() -> Bool {
-        state.withLock { state in
-            guard state.observers < configuration.observersMax else { return false }
-            state.observers += 1
-            return true
-        }
-    }
-
-    func established(_ connection: PeerConnection) {
-        admission.finished(connection.id)
-        countsState.withLock { $0.connectionsOpened += 1 }
-        directory.add(connection)
-        if connection.role == .observer {
-            return
-        }
-        report(connection.id, .established(connection.record))
-        confirmAddress(connectedBy: connection)
-        endIfCutOff(connection)
-    }
-
-    func received(_ gossip: GossipMessage, on connection: PeerConnection) {
-        countsState.withLock { $0.gossipReceived += 1 }
-        guard let membership, connection.mayQueueGossip() else { return }
-        let input: GossipMachine.Input =
-            connection.role == .observer
-            ? .observer(connection.peer, gossip, on: connection.id) : .message(gossip, from: connection.peer, on: connection.id)
-        membership.handle(input) { connection.gossipHandled() }
-    }
-
-    /// Handles a closed channel. `connection` is `nil` if it was never established.
-    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Outcome) {
-        if let connection {
-            directory.remove(connection)
-        }
-        if connection?.role == .observer {
-            return state.withLock { $0.observers -= 1 }
-        }
-        if connection != nil || !GossipMachine.isInbound(id) {
-            report(id, evidence)
-        }
-    }
-
-    /// Compares the remote peer's clock with ours. Requests a restart if we have to adopt the remote peer's time.
-    func compareClock(_ hello: WireHello, reading: UInt64, delay: UInt64) -> ClusterTime.HandshakeResult {
-        let result = clock.compare(hello.record.id, reading, weight: hello.clockWeight, members: recentlyActivePeerCount, delay: delay)
-        if result == .mustRestart {
-            clockResetsContinuation.yield()
-        }
-        return result
-    }
-
-    /// The number of recently active peers, including this one. When two peers' clocks disagree, this count helps decide which clock wins.
-    /// An observer reports 0, so that no peer adopts the observer's time.
-    private var recentlyActivePeerCount: Int {
-        if isObserver {
-            return 0
-        }
-        let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds
-        return 1 + directory.all().count { $0.lastReceivedNanoseconds > since }
-    }
-
-    func refusedFrame(_ error: WireError, from connection: PeerConnection?) {
-        countsState.withLock { $0.framesRefused += 1 }
-        configuration.logger.debug(
-            "Rejected a frame",
-            metadata: [LogKey.peer.rawValue: "\(connection.map { $0.peer.description } ?? "unknown")", LogKey.error.rawValue: "\(error)"]
-        )
     }
 }

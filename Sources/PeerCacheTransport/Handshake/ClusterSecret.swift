@@ -1,10 +1,3 @@
-/// An error for an invalid security setting. The message names the setting and its allowed range, but never contains the secret.
-package struct SecurityConfigurationError: Error, Sendable, Hashable, CustomStringConvertible {
-    package var message: String
-
-    package var description: String { message }
-}
-
 /// The secret with which the peers of a cluster authenticate each other. Its bytes never appear in descriptions.
 ///
 /// Use 32 random bytes rather than a password, because a recorded handshake allows offline guessing.
@@ -79,15 +72,6 @@ package enum HandshakeSecurity: Sendable {
     /// No authentication. The secret is empty, X25519 is skipped and the MACs are zero. Used on loopback, in tests and inside mutual TLS.
     case insecure
     case sharedSecret(KeyRing)
-}
-
-/// Hides the contents of a type that holds key material from `print`, `dump` and crash reports.
-package protocol Redacted: CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {}
-
-extension Redacted {
-    package var description: String { "\(Self.self)(redacted)" }
-    package var debugDescription: String { description }
-    package var customMirror: Mirror { Mirror(self, children: [:]) }
 }
 
 /// Builds the HKDF info from "peercache/1", the label, the name and `suffix`. The label and the name are each prefixed with their 4-byte

@@ -4,11 +4,6 @@ internal import PeerCacheCore
 
 #if TLS
 internal import NIOSSL
-#if canImport(FoundationEssentials)
-internal import FoundationEssentials
-#else
-internal import Foundation
-#endif
 #endif
 
 /// The settings of `.mutualTLS`: the paths of the PEM files, and the names that are accepted in peer certificates.
@@ -105,99 +100,6 @@ package final class MutualTLS: Sendable {
             try pipeline.addHandler(NIOSSLServerHandler(context: context))
         }
         try pipeline.addHandler(CertificateGate(names: names, isDialer: isDialer))
-    }
-}
-
-/// The contents of the three PEM files, which are compared to detect a renewal.
-private struct PEMContents: Equatable {
-    let certificate: [UInt8]
-    let key: [UInt8]
-    let roots: [UInt8]
-
-    init(_ files: CertificateFiles) throws(SecurityConfigurationError) {
-        certificate = try Self.read(files.certificate, "the certificate")
-        key = try Self.read(files.key, "the private key")
-        roots = try Self.read(files.roots, "the root certificates")
-    }
-
-    private static func read(_ path: String, _ subject: String) throws(SecurityConfigurationError) -> [UInt8] {
-        let bytes: [UInt8]
-        // Remove all byte-order marks, because the PEM parser skips a block that begins with one. Concatenated files can have several.
-        do {
-            bytes = try SmallFile.readText(path).replacing("\u{FEFF}".utf8, with: [])
-        } catch {
-            throw SecurityConfigurationError(
-                message: "security: \(subject) in \"\(path)\" cannot be read (\(error)); specify the path of a PEM file"
-            )
-        }
-        guard !bytes.isEmpty else {
-            throw SecurityConfigurationError(message: "security: \(subject) should be in \"\(path)\", which is empty")
-        }
-        return bytes
-    }
-
-    /// Marks a CA certificate as a trust anchor for servers and clients. This is needed because the roots file may contain only an
-    /// intermediate CA, as cert-manager's `ca.crt` does. Without the mark, TLS accepts only chains that end in a self-signed certificate.
-    private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate {
-        let bytes = try certificate.toDERBytes()
-        // Do not mark a leaf certificate as a trust anchor, because its holder could then sign certificates for others.
-        guard isAuthority(bytes) else { return certificate }
-        // This is the encoding that `openssl x509 -addtrust serverAuth -addtrust clientAuth` produces.
-        let purposes: [UInt8] = [1, 2].flatMap { [0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, $0] }
-        let trusted = Data(bytes + [0x30, 0x16, 0x30, 0x14] + purposes).base64EncodedString(options: [
-            .lineLength64Characters, .endLineWithLineFeed,
-        ])
-        let text = "-----BEGIN TRUSTED CERTIFICATE-----\n\(trusted)\n-----END TRUSTED CERTIFICATE-----\n"
-        return try NIOSSLCertificate.fromPEMBytes(Array(text.utf8)).first ?? certificate
-    }
-
-    /// Whether the basic constraints extension (2.5.29.19) marks the certificate as a CA.
-    private static func isAuthority(_ certificate: [UInt8]) -> Bool {
-        guard let oid = certificate.firstRange(of: [0x06, 0x03, 0x55, 0x1d, 0x13]) else { return false }
-        var rest = certificate[oid.upperBound...]
-        let derTrue: [UInt8] = [0x01, 0x01, 0xff]
-        if rest.starts(with: derTrue) {
-            rest = rest.dropFirst(derTrue.count)
-        }  // Skip the extension's `critical` flag.
-        // The CA flag is nested in an OCTET STRING and then a SEQUENCE. Skip their headers, which have two bytes each.
-        return rest.dropFirst(4).starts(with: derTrue)
-    }
-
-    func context(_ files: CertificateFiles, _ logger: Logger) throws(SecurityConfigurationError) -> NIOSSLContext {
-        func parse<Parsed>(_ subject: String, _ path: String, _ body: () throws -> Parsed) throws(SecurityConfigurationError) -> Parsed {
-            do {
-                return try body()
-            } catch {
-                throw SecurityConfigurationError(message: "security: \"\(path)\" has no \(subject) in PEM format (\(error))")
-            }
-        }
-        let chain = try parse("certificate", files.certificate) { try NIOSSLCertificate.fromPEMBytes(self.certificate) }
-        let anchors = try parse("root certificates", files.roots) { try NIOSSLCertificate.fromPEMBytes(self.roots).map(Self.anchor) }
-        let privateKey = try parse("private key without a password", files.key) { try NIOSSLPrivateKey(bytes: self.key, format: .pem) }
-        // Dialers and listeners share this configuration, and differ only in their handlers.
-        var configuration = TLSConfiguration.makeServerConfigurationWithMTLS(
-            certificateChain: chain.map { .certificate($0) },
-            privateKey: .privateKey(privateKey),
-            trustRoots: .certificates(anchors)
-        )
-        configuration.minimumTLSVersion = .tlsv13
-        // Do not wait for a TLS close notification, because an unresponsive peer never sends one. Our protocol has its own goodbye.
-        configuration.shutdownTimeout = .zero
-        let context: NIOSSLContext
-        do {
-            context = try NIOSSLContext(configuration: configuration)
-        } catch {
-            throw SecurityConfigurationError(
-                message: "security: the key in \"\(files.key)\" does not match the certificate in \"\(files.certificate)\" (\(error))"
-            )
-        }
-        if let leaf = chain.first, leaf.notValidAfter < Int(Date().timeIntervalSince1970) {
-            logger.warning(
-                "This peer's certificate has expired; other peers will reject it",
-                metadata: ["peercache.file": "\(files.certificate)"]
-            )
-        }
-        return context
     }
 }
 

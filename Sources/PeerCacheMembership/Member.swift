@@ -1,0 +1,95 @@
+internal import PeerCacheCore
+
+/// An entry in the member table, which combines a peer's record with its status.
+package struct Member: Hashable, Sendable {
+    package var record: MemberRecord
+    package var status: MemberStatus
+    /// The cause of death, which is set if and only if `status` is `dead`.
+    package var cause: DeathCause?
+    /// The HLC reading at which the member was declared `dead` or `left`, or 0 for other statuses. The member is purged at the first full
+    /// hour that is 24 hours or more after this reading. The reading is gossiped, so that all peers purge the member at the same moment.
+    package var since: UInt64
+
+    package init(_ record: MemberRecord, status: MemberStatus, cause: DeathCause? = nil, since: UInt64 = 0) {
+        self.record = record
+        self.status = status
+        self.cause = cause
+        self.since = since
+    }
+}
+
+/// The status of a member in the table.
+package enum MemberStatus: UInt8, Sendable, Hashable {
+    case alive
+    case suspect
+    case leaving
+    case left
+    case dead
+
+    /// Whether the member is part of the placement, and so can hold slots.
+    package var isPlaced: Bool { self == .alive || self == .suspect }
+
+    /// Whether the member's process is believed to be running, so that peers keep connections to it.
+    package var isPresent: Bool { self != .left && self != .dead }
+}
+
+/// Why a member was declared dead.
+package enum DeathCause: UInt8, Sendable, Hashable {
+    /// The member did not respond to direct or indirect probes, new connections or challenges.
+    case silent
+    /// A majority of the member's watchers saw its connections close and new ones being refused.
+    case crashed
+    /// Another peer of this cluster responded at the member's address, and the member did not respond to challenges.
+    case replaced
+}
+
+extension Collection<Member> {
+    /// The members that have not been replaced by another live member at the same address, as happens after a restart. O(members).
+    package var withoutSuccessor: [Member] {
+        var liveMemberByAddress: [PeerAddress: PeerID] = [:]  // Never iterated, so its order cannot affect determinism.
+        for member in self where member.status == .alive {
+            liveMemberByAddress[member.record.address] = member.record.id
+        }
+        return filter { member in liveMemberByAddress[member.record.address].map { $0 == member.record.id } ?? true }
+    }
+}
+
+extension Member {
+    /// Decides which status wins if two entries have the same incarnation. `leaving` must outrank `suspect`, because suspects own slots and
+    /// leaving members do not. Otherwise, suspecting a leaving member would assign slots to it again.
+    private var rank: Int {
+        switch status {
+        case .alive:
+            0
+        case .suspect:
+            1
+        case .leaving:
+            2
+        case .dead:
+            3
+        case .left:
+            4
+        }
+    }
+
+    /// Merges two entries for the same member. `left` always wins. Otherwise the higher incarnation wins, and then the higher `rank`.
+    /// Merging is commutative and idempotent, so tables converge regardless of message order.
+    ///
+    /// If two processes share an ID, they can issue different records with the same incarnation. The merge then keeps the record that
+    /// arrived first, and ``GossipMachine/handleUpdateAboutSelf(_:)`` resolves the conflict.
+    func merged(with other: Member) -> Member {
+        let newer = other.record.incarnation > record.incarnation ? other : self
+        if status == .left || other.status == .left {
+            let since = max(status == .left ? since : 0, other.status == .left ? other.since : 0)
+            return Member(newer.record, status: .left, since: since)
+        }
+        if record.incarnation != other.record.incarnation {
+            return newer
+        }
+        // If two peers both declared the member dead, use the later timestamp, so that all peers purge the member at the same hour.
+        let local = (rank, since, cause?.rawValue ?? 0)
+        let remote = (other.rank, other.since, other.cause?.rawValue ?? 0)
+        let winner = remote > local ? other : self
+        return Member(record, status: winner.status, cause: winner.cause, since: winner.since)
+    }
+}
