@@ -3,11 +3,28 @@ internal import PeerCacheCore
 /// The updates that `GossipMachine` still has to gossip. The queue holds at most one update per member. The updates that have been sent
 /// least often go first, and ties are broken by importance, starting with deaths.
 struct BroadcastQueue: Sendable {
-    struct Item: Sendable {
+    private struct Item: Sendable {
         var update: MemberUpdate
         var sendCount = 0
+
+        var rank: Rank { Rank(sendCount: sendCount, priority: priority, id: update.id) }
+
+        /// The update's importance. Lower values are sent first.
+        private var priority: Int {
+            switch update.status {
+            case .dead:
+                0
+            case .suspect:
+                1
+            case .leaving, .left:
+                2
+            case .alive:
+                3
+            }
+        }
     }
 
+    /// An item's position in the send order.
     private struct Rank: Comparable, Sendable {
         var sendCount: Int
         var priority: Int
@@ -18,7 +35,11 @@ struct BroadcastQueue: Sendable {
         }
     }
 
+    /// The search for updates that fit into a message passes over at most this many that are too large.
+    private static let skippedMax = 8
+
     private var items = SortedMap<PeerID, Item>()
+    /// The ranks of all items. The map serves as a sorted set, so its values have no meaning.
     private var order = SortedMap<Rank, Bool>()
 
     var isEmpty: Bool { items.isEmpty }
@@ -28,26 +49,31 @@ struct BroadcastQueue: Sendable {
     mutating func add(_ update: MemberUpdate, record: MemberRecord) {
         var item = Item(update: update)
         if let old = items[update.id] {
-            order[Self.rank(old)] = nil
+            order[old.rank] = nil
             if old.update.record != nil, item.update.record == nil {
                 item.update.record = record
             }
         }
-        items[update.id] = item
-        order[Self.rank(item)] = true
+        store(item)
     }
 
     mutating func remove(_ id: PeerID) {
         guard let item = items[id] else { return }
-        order[Self.rank(item)] = nil
+        order[item.rank] = nil
         items[id] = nil
     }
 
     /// Returns up to `countMax` updates that fit into `bytes`. The first update is returned even if it does not fit. Each returned update's
     /// send count grows by `receivers`, and the update is dequeued when the count reaches `sendsMax`. O(returned updates · queue length).
     mutating func next(bytes: Int, countMax: Int, receivers: Int, sendsMax: Int) -> [MemberUpdate] {
-        guard !items.isEmpty else { return [] }
-        var chosen: [Rank] = []
+        let updates = firstUpdates(bytes: bytes, countMax: countMax)
+        for update in updates {
+            recordSends(of: update.id, count: receivers, sendsMax: sendsMax)
+        }
+        return updates
+    }
+
+    private func firstUpdates(bytes: Int, countMax: Int) -> [MemberUpdate] {
         var updates: [MemberUpdate] = []
         var remainingBytes = bytes
         var skipped = 0
@@ -56,48 +82,34 @@ struct BroadcastQueue: Sendable {
             let size = update.encodedBytesBound
             if size > remainingBytes, !updates.isEmpty {
                 skipped += 1
-                if skipped > 8 {
+                if skipped > Self.skippedMax {
                     break
                 }
                 continue
             }
+
             remainingBytes -= size
-            chosen.append(rank)
             updates.append(update)
             if remainingBytes <= 0 || updates.count >= countMax {
                 break
             }
         }
-        for rank in chosen {
-            recordSends(rank, receivers, sendsMax)
-        }
         return updates
     }
 
-    private mutating func recordSends(_ rank: Rank, _ receivers: Int, _ sendsMax: Int) {
-        order[rank] = nil
-        guard var item = items[rank.id] else { return }
-        item.sendCount += receivers
+    private mutating func recordSends(of id: PeerID, count: Int, sendsMax: Int) {
+        guard var item = items[id] else { return }
+        order[item.rank] = nil
+        item.sendCount += count
         if item.sendCount >= sendsMax {
-            items[rank.id] = nil
+            items[id] = nil
         } else {
-            items[rank.id] = item
-            order[Self.rank(item)] = true
+            store(item)
         }
     }
 
-    private static func rank(_ item: Item) -> Rank {
-        let priority =
-            switch item.update.status {
-            case .dead:
-                0
-            case .suspect:
-                1
-            case .leaving, .left:
-                2
-            case .alive:
-                3
-            }
-        return Rank(sendCount: item.sendCount, priority: priority, id: item.update.id)
+    private mutating func store(_ item: Item) {
+        items[item.update.id] = item
+        order[item.rank] = true
     }
 }

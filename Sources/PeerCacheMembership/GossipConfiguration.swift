@@ -32,10 +32,12 @@ package struct GossipConfiguration: Hashable, Sendable {
     package var confirmations = 2
     /// The interval between challenges. A challenge is a ping that asks a suspected member to refute the suspicion.
     package var challengeInterval: Duration = .milliseconds(400)
+    /// The maximum number of challenges that are sent while the suspicion timeout runs.
     package var challengesMax = 8
     /// The number of pings that are sent to a member as a final check before it is declared dead.
     package var finalChallenges = 4
     package var finalChallengeInterval: Duration = .milliseconds(100)
+    /// How long after the first final challenge a silent member is declared dead.
     package var finalChallengeTimeout: Duration = .milliseconds(400)
     /// If a member is reported dead but has sent a frame within this time, this peer pings the member before it accepts the report.
     package var recentFrameWindow: Duration = .seconds(1)
@@ -44,13 +46,15 @@ package struct GossipConfiguration: Hashable, Sendable {
 
     // MARK: Dissemination
 
+    /// The interval between gossip rounds while updates are queued.
     package var gossipEvery: Duration = .milliseconds(200)
     /// The number of members that each gossip round is sent to, 1...64.
     package var gossipFanout = 3
     /// Each update is sent `retransmitFactor * ceil(log10(N + 1))` times, where `N` is the cluster size. The range is 1...100.
     package var retransmitFactor = 4
-    /// The size limit for the updates in a probe message. `roundBytesMax` is the limit for a gossip round. Both are 256 bytes...32 KiB.
+    /// The size limit for the updates in a probe message, 256 bytes...32 KiB.
     package var piggybackBytesMax = 1_200
+    /// The size limit for the updates in a gossip round, 256 bytes...32 KiB.
     package var roundBytesMax = 8_192
 
     // MARK: Member table
@@ -79,6 +83,7 @@ package struct GossipConfiguration: Hashable, Sendable {
     /// A watcher votes only after its dials have been rejected for at least this long. A cluster of two uses `twoMemberRejectionSpan`.
     package var rejectionSpan: Duration = .milliseconds(500)
     package var twoMemberRejectionSpan: Duration = .seconds(1)
+    /// How long a watcher's vote counts towards the majority.
     package var voteValidFor: Duration = .seconds(2)
     /// When a peer objects that an accused member is alive, new crash votes on that member are blocked for this long.
     package var objectionCooldown: Duration = .seconds(30)

@@ -15,11 +15,12 @@ package enum BootstrapStatus: Hashable, Sendable {
     package var isSearching: Bool { self == .searching || self == .unlisted }
 }
 
+/// Decides when a peer that has just started may stop searching for its cluster.
 extension GossipMachine {
     /// The reason why this peer cannot yet assume that it is alone. `nil` if this peer knows other members or has established that there
     /// are none. The result is only meaningful if discovery is configured. O(members + addresses).
     package var bootstrapStatus: BootstrapStatus? {
-        guard stage == .joined, !members.values.contains(where: { $0.record.id != me.id && $0.status.isPresent }) else { return nil }
+        guard stage == .joined, !members.values.contains(where: isOtherPresentMember) else { return nil }
         for (address, entry) in foreignAddresses where seeds.contains(address) && isRejectionRecent(entry) {
             switch entry.reason {
             case .cluster, .secret, .clock, .region, .http, .encryption, .certificate, .outdated:
@@ -46,13 +47,24 @@ extension GossipMachine {
         if let bootstrapStatus {
             return bootstrapStatus.isSearching
         }
-        let searchClock = HybridLogicalClock.reading(atMilliseconds: UInt64(configuration.searchTimeout.millisecondsRoundedUp))
-        return stage == .joined && hasAddressesToTry
-            && !members.values.contains { $0.record.id != me.id && $0.status.isPresent && $0.record.started &+ searchClock < now.hlc }
+        guard stage == .joined, hasAddressesToTry else { return false }
+        return !knowsEstablishedMember
+    }
+
+    /// Whether another present member has been running for longer than `searchTimeout`.
+    private var knowsEstablishedMember: Bool {
+        let timeoutMilliseconds = UInt64(configuration.searchTimeout.millisecondsRoundedUp)
+        let searchSpan = HybridLogicalClock.reading(atMilliseconds: timeoutMilliseconds)
+        return members.values.contains { member in
+            let searchEnd = member.record.started &+ searchSpan
+            return isOtherPresentMember(member) && searchEnd < now.hlc
+        }
     }
 
     private var hasAddressesToTry: Bool {
-        now - joinedAt < configuration.searchTimeout && !(hasDiscovered && seeds.values.allSatisfy { $0.isKnown || $0.isTried })
+        guard now - joinedAt < configuration.searchTimeout else { return false }
+        guard hasDiscovered else { return true }
+        return seeds.values.contains { !$0.isKnown && !$0.isTried }
     }
 
     /// Whether discovery has responded but its result may still be stale.
@@ -67,12 +79,15 @@ extension GossipMachine {
         if !hasDiscovered {
             return true
         }
-        return configuration.expectsOwnAddressInDiscovery
-            && !seeds.keys.contains { $0.host == me.address.host || ownAddresses.contains($0) }
+        guard configuration.expectsOwnAddressInDiscovery else { return false }
+        let isListed = seeds.keys.contains { address in address.host == me.address.host || ownAddresses.contains(address) }
+        return !isListed
     }
 
     /// Whether the address was dialled recently enough for its rejection reason to be current.
     private func isRejectionRecent(_ entry: ForeignAddress) -> Bool {
-        entry.retryAt + (configuration.dialTimeout + configuration.dialTimeout) > now
+        // Leave time for the dial that follows the cooldown to start and to finish.
+        let gracePeriod = configuration.dialTimeout * 2
+        return now < entry.retryAt + gracePeriod
     }
 }

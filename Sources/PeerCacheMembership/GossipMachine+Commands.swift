@@ -1,25 +1,17 @@
 internal import PeerCacheCore
 
+/// Carries out the commands of the code that owns the machine.
 extension GossipMachine {
     mutating func perform(_ command: Command) {
         switch command {
         case .join:
-            guard stage == .idle else { return }
-            stage = .joined
-            joinedAt = now
-            resolveAt = now
-            retryAt = now + random.jittered(configuration.retryEvery)
+            join()
         case .leave:
-            guard stage == .idle || stage == .joined else { return }
-            stage = .leaving
-            resolveAt = nil
-            retryAt = nil
-            raiseIncarnation(above: me.incarnation)
-            broadcast(me.id)
+            leave()
         case .update(let metadata, let weight):
-            updateRecord {
-                $0.metadata = metadata ?? $0.metadata
-                $0.weight = weight ?? $0.weight
+            updateRecord { record in
+                record.metadata = metadata ?? record.metadata
+                record.weight = weight ?? record.weight
             }
         case .advertise(let address):
             updateRecord { $0.address = address }
@@ -33,17 +25,38 @@ extension GossipMachine {
         }
     }
 
+    private mutating func join() {
+        guard stage == .idle else { return }
+        stage = .joined
+        joinedAt = now
+        resolveAt = now
+        retryAt = now + random.jittered(configuration.retryEvery)
+    }
+
+    private mutating func leave() {
+        guard stage == .idle || stage == .joined else { return }
+        stage = .leaving
+        resolveAt = nil
+        retryAt = nil
+        raiseIncarnation(above: me.incarnation)
+        broadcast(me.id)
+    }
+
+    /// Changes this peer's record and announces it, unless the result would be invalid.
     private mutating func updateRecord(_ change: (inout MemberRecord) -> Void) {
         var changed = me
         change(&changed)
         guard changed != me else { return }
         // The incarnation cannot go any higher. A peer that has changed its record four billion times needs a new ID.
         guard changed.incarnation < .max else {
-            return trace(.recordRefused(me.id, .identity))
+            trace(.recordRefused(me.id, .identity))
+            return
         }
         if let problem = changed.problem {
-            return trace(.recordRefused(me.id, problem))
+            trace(.recordRefused(me.id, problem))
+            return
         }
+
         changed.hlc = max(now.hlc, me.hlc &+ 1)
         me = changed
         raiseIncarnation(above: me.incarnation, withRecord: true)
@@ -56,6 +69,7 @@ extension GossipMachine {
         for connection in connections.keys {
             effects.append(.close(connection, .leaving))
         }
+
         stage = .stopped
         links = SortedMap()
         connections = SortedMap()

@@ -18,99 +18,109 @@ extension GossipMachine {
         /// Whether this peer has sent or received an accusation in this crash vote.
         var isAnnounced = false
         /// Up to two other members that have sent a frame since the vote opened. Their frames prove that this peer's own network works.
-        var received: [PeerID] = []
+        var contacts: [PeerID] = []
         /// The time of each voter's latest vote.
         var votes = SortedMap<PeerID, Instant>()
     }
 
+    /// The number of other members that a watcher pings to test its own network.
     private static let selfCheckMembers = 3
+    /// A watcher votes only after this many other members have responded, if the cluster has that many.
+    private static let contactsRequired = 2
+    /// A watcher with a worse health score does not vote, because the fault may be its own.
+    private static let voterHealthScoreMax = 1
     /// How long a crash vote stays open. If the vote has no result by then, the regular probes decide whether the member is dead.
     private static let crashVoteTimeout = Duration.seconds(5)
+    /// The minimum interval at which a watcher repeats its vote.
     private static let voteAgainAfter = Duration.milliseconds(500)
 
     // MARK: Opening
 
-    /// Opens a crash vote on the member unless one is already open, and returns whether a vote is now open. No vote is opened if the member
-    /// is outside the placement, if a recent vote found it alive, or if `crashVotesMax` votes are open.
-    @discardableResult mutating func openCrashVote(about member: Member) -> Bool {
+    /// Opens a crash vote on the member unless one is already open. No vote is opened if the member is outside the placement, if a recent
+    /// vote found it alive, or if `crashVotesMax` votes are open.
+    mutating func openCrashVote(about member: Member) {
         let peer = member.record.id
-        if crashVotes.contains(peer) {
-            return true
-        }
-        guard !configuration.isObserver, member.status.isPlaced, crashVoteCooldowns[peer] == nil else { return false }
+        guard !configuration.isObserver, member.status.isPlaced else { return }
+        guard !crashVotes.contains(peer), !crashVoteCooldowns.contains(peer) else { return }
         guard crashVotes.count < configuration.crashVotesMax else {
             trace(.casesFull(peer))
-            return false
+            return
         }
-        sequence &+= 1
-        let isWatched = watchers(of: peer).contains(me.id)
-        let new = CrashVote(
+
+        let crashVote = CrashVote(
             incarnation: member.record.incarnation,
             openedAt: now,
             generation: nextGeneration(),
-            sequence: sequence,
-            isWatcher: isWatched
+            sequence: nextSequence(),
+            isWatcher: watchers(of: peer).contains(me.id)
         )
-        crashVotes[peer] = new
+        crashVotes[peer] = crashVote
         trace(.caseOpened(peer))
-        let request = GossipMessage.ping(sequence: new.sequence, placement: digest, updates: [])
-        for open in links[peer]?.open ?? [] {
-            send(request, to: peer, on: open.id)
+
+        let ping = GossipMessage.ping(sequence: crashVote.sequence, placement: digest, updates: [])
+        for connection in links[peer]?.open ?? [] {
+            send(ping, to: peer, on: connection.id)
         }
-        schedule(Self.crashVoteTimeout, .crashVoteExpiry(peer, generation: new.generation))
-        guard isWatched else { return true }
+        schedule(.crashVoteExpiry(peer, generation: crashVote.generation), after: Self.crashVoteTimeout)
+
+        guard crashVote.isWatcher else { return }
         for other in randomMembers(Self.selfCheckMembers, except: crashVotes.keys) {
-            sendOrQueue(request, to: other)
+            sendOrQueue(ping, to: other)
         }
-        schedule(random.duration(upTo: configuration.redialJitter), .crashVoteDial(peer, generation: new.generation))
-        return true
+        let jitter = random.duration(upTo: configuration.redialJitter)
+        schedule(.crashVoteDial(peer, generation: crashVote.generation), after: jitter)
     }
 
-    mutating func dialForCrashVote(_ peer: PeerID, _ generation: UInt64) {
-        guard let current = crashVotes[peer], current.generation == generation, let member = members[peer], canDial(member.record.address)
-        else { return }
-        schedule(configuration.crashVoteDialInterval, .crashVoteDial(peer, generation: generation))
-        guard dials.count < configuration.dialsMax else { return }
-        startDial(to: member.record.address, .crashVote(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)
+    mutating func dialForCrashVote(_ peer: PeerID, generation: UInt64) {
+        guard crashVotes[peer]?.generation == generation else { return }
+        guard let address = members[peer]?.record.address, canDial(address) else { return }
+        schedule(.crashVoteDial(peer, generation: generation), after: configuration.crashVoteDialInterval)
+        guard hasDialCapacity else { return }
+        startDial(to: address, for: .crashVote(peer), expecting: peer, limit: configuration.crashVoteDialTimeout)
     }
 
     // MARK: Evidence
 
     /// Records that a dial to the member was refused, or that another cluster responded at its address.
     mutating func recordRejectedDial(_ peer: PeerID) {
-        guard let member = members[peer], member.status.isPlaced, openCrashVote(about: member) else { return }
-        let isFirst = crashVotes.change(peer) { current in
-            current.rejections += 1
-            if current.firstRejection == nil {
-                current.firstRejection = now
-            }
-            return current.isWatcher && current.rejections == 1
+        guard let member = members[peer], member.status.isPlaced else { return }
+        openCrashVote(about: member)
+        guard var crashVote = crashVotes[peer] else { return }
+
+        crashVote.rejections += 1
+        if crashVote.firstRejection == nil {
+            crashVote.firstRejection = now
         }
-        if isFirst == true {
-            crashVotes.change(peer) { $0.isAnnounced = true }
-            sendToWatchers(.accuse, about: peer, member.record.incarnation)
-            if member.status == .alive {
-                suspect(member)
-            }
+        crashVotes[peer] = crashVote
+
+        if crashVote.isWatcher, crashVote.rejections == 1 {
+            accuse(member)
         }
-        vote(about: peer)
+        voteIfJustified(about: peer)
     }
 
+    /// Asks the other watchers to check the member, and suspects it.
+    private mutating func accuse(_ member: Member) {
+        let peer = member.record.id
+        crashVotes.change(peer) { $0.isAnnounced = true }
+        sendToWatchers(Accusation(.accuse, peer, incarnation: member.record.incarnation))
+        if member.status == .alive {
+            suspect(member)
+        }
+    }
+
+    /// Counts a frame from `peer` as evidence that this peer's own network works, in the crash votes on all other members.
     mutating func recordContactInCrashVotes(_ peer: PeerID) {
         for subject in crashVotes.keys where subject != peer {
-            let isNewContact = crashVotes.change(subject) { current in
-                guard current.received.count < 2, !current.received.contains(peer) else { return false }
-                current.received.append(peer)
-                return true
-            }
-            if isNewContact == true {
-                vote(about: subject)
-            }
+            guard let contacts = crashVotes[subject]?.contacts else { continue }
+            guard contacts.count < Self.contactsRequired, !contacts.contains(peer) else { continue }
+            crashVotes.change(subject) { $0.contacts.append(peer) }
+            voteIfJustified(about: subject)
         }
     }
 
-    mutating func handleCrashVoteAck(_ peer: PeerID, _ sequence: UInt64) {
-        if let current = crashVotes[peer], current.sequence == sequence {
+    mutating func handleCrashVoteAck(_ sequence: UInt64, by peer: PeerID) {
+        if let crashVote = crashVotes[peer], crashVote.sequence == sequence {
             cancelCrashVote(peer)
         }
     }
@@ -118,20 +128,21 @@ extension GossipMachine {
     /// Handles a new connection to `peer`. If this peer started the dial after the crash vote opened, `peer` is alive and the vote is
     /// cancelled. Any other connection may date from before the crash, so this peer sends a ping on it to check.
     mutating func handleCrashVoteConnection(_ peer: PeerID, on connection: ConnectionID, dialledAt: Instant?) {
-        guard let current = crashVotes[peer] else { return }
-        if let dialledAt, dialledAt >= current.openedAt {
-            return cancelCrashVote(peer)
+        guard let crashVote = crashVotes[peer] else { return }
+        if let dialledAt, dialledAt >= crashVote.openedAt {
+            cancelCrashVote(peer)
+            return
         }
-        send(.ping(sequence: current.sequence, placement: digest, updates: []), to: peer, on: connection)
+        send(.ping(sequence: crashVote.sequence, placement: digest, updates: []), to: peer, on: connection)
     }
 
     /// Cancels the crash vote because the member is alive. If other peers know about the vote, this peer sends the watchers an objection.
     private mutating func cancelCrashVote(_ peer: PeerID) {
-        guard let current = crashVotes[peer] else { return }
+        guard let crashVote = crashVotes[peer] else { return }
         closeCrashVote(peer)
-        guard current.isAnnounced else { return }
+        guard crashVote.isAnnounced else { return }
         crashVoteCooldowns[peer] = now + configuration.objectionCooldown
-        sendToWatchers(.objection, about: peer, current.incarnation)
+        sendToWatchers(Accusation(.objection, peer, incarnation: crashVote.incarnation))
     }
 
     private mutating func closeCrashVote(_ peer: PeerID) {
@@ -142,53 +153,75 @@ extension GossipMachine {
         }
     }
 
+    /// Ends the crash vote on a member that is no longer placed, or that has announced a higher incarnation.
     mutating func updateCrashVote(of member: Member) {
-        guard let current = crashVotes[member.record.id] else { return }
+        guard let crashVote = crashVotes[member.record.id] else { return }
         if !member.status.isPlaced {
             crashVotes[member.record.id] = nil
-        } else if member.record.incarnation > current.incarnation {
+        } else if member.record.incarnation > crashVote.incarnation {
             closeCrashVote(member.record.id)
         }
     }
 
     // MARK: Votes
 
-    private mutating func sendToWatchers(_ step: Accusation.Step, about peer: PeerID, _ incarnation: UInt32) {
-        let message = GossipMessage.accusation(Accusation(step, peer, incarnation: incarnation))
-        for watcher in watchers(of: peer) where watcher != me.id {
-            sendOrQueue(message, to: watcher)
+    private mutating func sendToWatchers(_ accusation: Accusation) {
+        for watcher in watchers(of: accusation.subject) where watcher != me.id {
+            sendOrQueue(.accusation(accusation), to: watcher)
         }
     }
 
-    private mutating func vote(about peer: PeerID) {
-        guard let current = crashVotes[peer], current.isWatcher, let first = current.firstRejection else { return }
-        let requiredSpan = memberCount <= 2 ? configuration.twoMemberRejectionSpan : configuration.rejectionSpan
-        let requiredContacts = max(0, min(2, memberCount - 2))
-        guard current.rejections >= configuration.rejectionsMin, now - first >= requiredSpan, current.received.count >= requiredContacts,
-            healthScore <= 1, now >= votingResumesAt
-        else { return }
-        if let last = current.votes[me.id], now - last < Self.voteAgainAfter {
-            return
-        }
+    private mutating func voteIfJustified(about peer: PeerID) {
+        guard let crashVote = crashVotes[peer], crashVote.isWatcher else { return }
+        guard hasEnoughRejections(crashVote), isFitToVote(in: crashVote) else { return }
+        guard !isRecent(crashVote.votes[me.id], within: Self.voteAgainAfter) else { return }
+
         crashVotes.change(peer) { $0.votes[me.id] = now }
         trace(.voted(peer))
-        sendToWatchers(.vote, about: peer, current.incarnation)
-        count(votesAbout: peer)
+        sendToWatchers(Accusation(.vote, peer, incarnation: crashVote.incarnation))
+        countVotes(about: peer)
+    }
+
+    private func hasEnoughRejections(_ crashVote: CrashVote) -> Bool {
+        guard let firstRejection = crashVote.firstRejection else { return false }
+        let requiredSpan = memberCount <= 2 ? configuration.twoMemberRejectionSpan : configuration.rejectionSpan
+        return crashVote.rejections >= configuration.rejectionsMin && now - firstRejection >= requiredSpan
+    }
+
+    /// Whether this peer can rule out that the fault is on its own side.
+    private func isFitToVote(in crashVote: CrashVote) -> Bool {
+        // Neither this peer nor the accused member can serve as a contact.
+        let possibleContacts = max(0, memberCount - 2)
+        let hasEnoughContacts = crashVote.contacts.count >= min(Self.contactsRequired, possibleContacts)
+        return hasEnoughContacts && healthScore <= Self.voterHealthScoreMax && now >= votingResumesAt
     }
 
     /// Declares the member crashed if a majority of its watchers have voted. Watchers that are themselves suspected do not count. In a
     /// cluster of more than two members, at least two votes are required.
-    private mutating func count(votesAbout peer: PeerID) {
-        guard let current = crashVotes[peer], let member = members[peer] else { return }
-        let eligible = watchers(of: peer).filter { id in id == me.id || members[id]?.status == .alive && crashVotes[id] == nil }
-        let votes = eligible.filter { id in current.votes[id].map { now - $0 <= configuration.voteValidFor } ?? false }
-        guard votes.count >= max(eligible.count / 2 + 1, memberCount > 2 ? 2 : 1) else { return }
-        trace(.crashProven(peer, by: votes.map(\.originTag)))
+    private mutating func countVotes(about peer: PeerID) {
+        guard let crashVote = crashVotes[peer], let member = members[peer] else { return }
+        let eligible = watchers(of: peer).filter(isEligibleVoter)
+        let voters = eligible.filter { watcher in
+            guard let votedAt = crashVote.votes[watcher] else { return false }
+            return now - votedAt <= configuration.voteValidFor
+        }
+        let majority = eligible.count / 2 + 1
+        let votersMin = memberCount > 2 ? 2 : 1
+        guard voters.count >= max(majority, votersMin) else { return }
+
+        trace(.crashProven(peer, by: voters.map(\.originTag)))
         crashVotes[peer] = nil
-        declareDead(member, .crashed)
+        declareDead(member, cause: .crashed)
     }
 
-    mutating func received(_ accusation: Accusation, from peer: PeerID) {
+    private func isEligibleVoter(_ watcher: PeerID) -> Bool {
+        if watcher == me.id {
+            return true
+        }
+        return members[watcher]?.status == .alive && !crashVotes.contains(watcher)
+    }
+
+    mutating func handleAccusation(_ accusation: Accusation, from peer: PeerID) {
         let subject = accusation.subject
         guard subject != me.id else {
             // This peer is the accused. Announce a higher incarnation, which cancels the crash vote.
@@ -197,31 +230,40 @@ extension GossipMachine {
             }
             return
         }
-        guard let member = members[subject], member.status.isPlaced, member.record.incarnation <= accusation.incarnation else { return }
+        guard let member = members[subject], member.status.isPlaced else { return }
+        guard member.record.incarnation <= accusation.incarnation else { return }
+
         switch accusation.step {
         case .objection:
-            guard crashVotes[subject] != nil || crashVoteCooldowns[subject] == nil else { return }
-            crashVoteCooldowns[subject] = now + configuration.objectionCooldown
-            if crashVotes[subject] != nil {
-                closeCrashVote(subject)
-            }
-        case .accuse, .vote:
-            guard openCrashVote(about: member) else { return }
-            let isVote = accusation.step == .vote
-            crashVotes.change(subject) { current in
-                current.isAnnounced = true
-                if isVote {
-                    current.votes[peer] = now
-                }
-            }
-            if isVote {
-                count(votesAbout: subject)
-            }
+            handleObjection(about: subject)
+        case .accuse:
+            joinCrashVote(about: member)
+        case .vote:
+            joinCrashVote(about: member)
+            crashVotes.change(subject) { $0.votes[peer] = now }
+            countVotes(about: subject)
         }
     }
 
-    mutating func expireCrashVote(_ peer: PeerID, _ generation: UInt64) {
-        if let current = crashVotes[peer], current.generation == generation {
+    /// Takes part in a crash vote that another peer has announced.
+    private mutating func joinCrashVote(about member: Member) {
+        openCrashVote(about: member)
+        crashVotes.change(member.record.id) { $0.isAnnounced = true }
+    }
+
+    /// Ends the crash vote and blocks new ones for a while. Further objections do not extend that cooldown.
+    private mutating func handleObjection(about subject: PeerID) {
+        let cooldownEnd = now + configuration.objectionCooldown
+        if crashVotes.contains(subject) {
+            crashVoteCooldowns[subject] = cooldownEnd
+            closeCrashVote(subject)
+        } else if !crashVoteCooldowns.contains(subject) {
+            crashVoteCooldowns[subject] = cooldownEnd
+        }
+    }
+
+    mutating func expireCrashVote(_ peer: PeerID, generation: UInt64) {
+        if let crashVote = crashVotes[peer], crashVote.generation == generation {
             closeCrashVote(peer)
         }
     }
@@ -229,9 +271,9 @@ extension GossipMachine {
     /// Called after this process was paused. Dials rejected before the pause must not combine with later ones to trigger a vote. Each crash
     /// vote therefore keeps at most one rejection, and the pause does not count towards `rejectionSpan`.
     mutating func delayCrashVotes(by lateness: Duration) {
-        crashVotes.updateAll { _, current in
-            current.rejections = min(current.rejections, 1)
-            current.firstRejection = current.firstRejection.map { $0 + lateness }
+        crashVotes.updateAll { _, crashVote in
+            crashVote.rejections = min(crashVote.rejections, 1)
+            crashVote.firstRejection = crashVote.firstRejection.map { $0 + lateness }
         }
     }
 }

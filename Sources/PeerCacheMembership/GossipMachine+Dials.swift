@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 
+/// Schedules and starts dials to members, and handles the dials that fail.
 extension GossipMachine {
     /// When a dial times out, the machine waits this much longer for the transport to report the result.
     private static let reportGrace = Duration.seconds(5)
@@ -8,190 +9,170 @@ extension GossipMachine {
     /// The maximum backoff between dials to a member. It is short because a member that fails a few dials is declared dead anyway.
     private static let memberBackoffMax = Duration.seconds(1)
 
+    /// Whether another dial may start without exceeding `dialsMax`.
+    var hasDialCapacity: Bool { dials.count < configuration.dialsMax }
+
     // MARK: Members
 
     /// Schedules a dial to the member after `wait`, unless an earlier one is already scheduled.
     mutating func dial(_ peer: PeerID, in wait: Duration) {
-        let cooldownEnd = members[peer].flatMap { clockSkewCooldownEnd(of: $0.record.address) }
-        let at = max(now + wait, cooldownEnd ?? now)
-        let isScheduled = links.change(peer) { link in
-            if let earlier = link.dialAt, earlier <= at {
-                return false
-            }
-            link.dialAt = at
-            return true
+        guard links.contains(peer) else { return }
+        var dialAt = max(now + wait, now)
+        if let address = members[peer]?.record.address, let cooldownEnd = clockSkewCooldownEnd(of: address) {
+            dialAt = max(dialAt, cooldownEnd)
         }
-        if isScheduled == true {
-            timers.add(.dial(peer), at: at.nanoseconds)
+        if let scheduled = links[peer]?.dialAt, scheduled <= dialAt {
+            return
         }
+        links.change(peer) { $0.dialAt = dialAt }
+        schedule(.dial(peer), at: dialAt)
     }
 
+    /// Schedules an immediate dial to the member, unless a dial is already scheduled or in flight.
     mutating func dialSoon(_ peer: PeerID) {
-        if links.change(peer, { $0.dials == 0 && $0.dialAt == nil }) == true {
-            dial(peer, in: .zero)
-        }
+        guard let link = links[peer], link.dials == 0, link.dialAt == nil else { return }
+        dial(peer, in: .zero)
     }
 
     mutating func dialIsDue(_ peer: PeerID) {
-        guard let link = links[peer], let due = link.dialAt, due <= now else { return }
+        guard isDue(links[peer]?.dialAt) else { return }
         links.change(peer) { $0.dialAt = nil }
         guard let address = addressToDial(peer) else { return }
-        guard dials.count < configuration.dialsMax else {
+        guard hasDialCapacity else {
             if !dialQueue.contains(peer) {
                 dialQueue.append(peer)
             }
             return
         }
-        startDial(to: address, .member(peer), expecting: peer, limit: configuration.dialTimeout)
+        startDial(to: address, for: .member(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
     /// Returns the member's address if a dial is both needed and currently allowed, or `nil` otherwise.
     private func addressToDial(_ peer: PeerID) -> PeerAddress? {
-        guard stage == .joined || stage == .leaving, let link = links[peer], link.open.isEmpty, link.dials == 0,
-            let member = members[peer], member.status.isPresent, canDial(member.record.address)
-        else { return nil }
+        guard stage == .joined || stage == .leaving else { return nil }
+        guard let link = links[peer], link.open.isEmpty, link.dials == 0 else { return nil }
+        guard let member = presentMember(peer), canDial(member.record.address) else { return nil }
         return member.record.address
     }
 
     /// Opens an additional connection to the member, which replaces any stuck ones. A completed handshake shows that the member is alive.
     mutating func dialAdditional(_ peer: PeerID) {
-        guard configuration.freshDialsMax > 0, let member = members[peer], let link = links[peer], canDial(member.record.address),
-            link.dials < Self.freshDialsInFlightMax, dials.count < configuration.dialsMax
-        else { return }
-        startDial(to: member.record.address, .additional(peer), expecting: peer, limit: configuration.dialTimeout)
+        guard configuration.freshDialsMax > 0, hasDialCapacity else { return }
+        guard let link = links[peer], link.dials < Self.freshDialsInFlightMax else { return }
+        guard let member = members[peer], canDial(member.record.address) else { return }
+        startDial(to: member.record.address, for: .additional(peer), expecting: peer, limit: configuration.dialTimeout)
     }
 
     /// Returns `false` if a recent dial to the address reached this process itself, or reached a peer with a skewed clock. This peer may
     /// dial the address that it advertises, because that address may be wrong and really belong to another peer.
     func canDial(_ address: PeerAddress) -> Bool {
-        (ownAddresses[address].map { $0 <= now } ?? true) && clockSkewCooldownEnd(of: address) == nil
+        if let cooldownEnd = ownAddresses[address], now < cooldownEnd {
+            return false
+        }
+        return clockSkewCooldownEnd(of: address) == nil
     }
 
-    mutating func startDial(to address: PeerAddress, _ target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
+    mutating func startDial(to address: PeerAddress, for target: Dial.Target, expecting peer: PeerID?, limit: Duration) {
         lastDialID += 1
         dials[lastDialID] = Dial(address: address, target: target, startedAt: now)
         if let member = target.member {
             links.change(member) { $0.dials += 1 }
         }
-        schedule(limit + Self.reportGrace, .dialOverdue(lastDialID))
+        schedule(.dialOverdue(lastDialID), after: limit + Self.reportGrace)
         effects.append(.dial(lastDialID, address, expecting: peer, limit: limit))
     }
 
     // MARK: Dial results
 
     /// Removes a finished dial, whatever its result, and starts the next queued one.
-    mutating func endDial(_ id: ConnectionID, _ dial: Dial) {
+    mutating func endDial(_ dial: Dial, id: ConnectionID) {
         dials[id] = nil
         if let member = dial.target.member {
             links.change(member) { $0.dials = max(0, $0.dials - 1) }
         }
-        seeds.change(dial.address) {
-            $0.isDialling = false
-            $0.isTried = true
+        seeds.change(dial.address) { seed in
+            seed.isDialling = false
+            seed.isTried = true
         }
-        while dials.count < configuration.dialsMax, !dialQueue.isEmpty {
+        startQueuedDial()
+    }
+
+    private mutating func startQueuedDial() {
+        while hasDialCapacity, !dialQueue.isEmpty {
             let next = dialQueue.removeFirst()
             // Skip members that have connected or departed while they were queued.
             if addressToDial(next) != nil {
-                return self.dial(next, in: .zero)
+                dial(next, in: .zero)
+                return
             }
         }
     }
 
-    mutating func recordSeedResponse(_ dial: Dial, answeredBy peer: PeerID) {
-        seeds.change(dial.address) { seed in
-            seed.lastResponder = peer
-            seed.backoff = configuration.backoffMin
-            seed.dialAt = now
-            seedsChanged = true
-        }
-    }
-
-    mutating func postponeSeedDial(_ dial: Dial?, atLeast pause: Duration) {
-        guard let dial, let seed = seeds[dial.address] else { return }
-        let jitter = random.duration(upTo: seed.backoff / 4)
-        seeds.change(dial.address) { seed in
-            seed.dialAt = now + max(pause, seed.backoff) + jitter
-            seed.backoff = min(configuration.backoffMax, seed.backoff * 2)
-        }
-    }
-
-    mutating func dialFailed(_ id: ConnectionID, _ outcome: ConnectionOutcome) {
+    mutating func handleFailedDial(_ id: ConnectionID, outcome: ConnectionOutcome) {
         guard let dial = dials[id] else { return }
-        endDial(id, dial)
+        endDial(dial, id: id)
         postponeSeedDial(dial, atLeast: .zero)
-        var isRejection = false
-        var cooldown: Duration?
-        switch outcome {
-        case .refused:
-            isRejection = true
-        case .foreign(.isSelf):
+        if outcome == .foreign(.isSelf) {
             handleSelfDial(at: dial.address)
-            return dialSeeds()
-        case .foreign(let reason):
-            handleForeignAddress(at: dial.address, reason)
-            isRejection = reason == .cluster || reason == .secret  // Other reasons do not suggest that the member is gone.
-            cooldown = isRejection ? nil : self.cooldown(after: reason)
-        default:
-            break
+            dialSeeds()
+            return
         }
+        if case .foreign(let reason) = outcome {
+            handleForeignAddress(at: dial.address, reason: reason)
+        }
+
         switch dial.target {
         case .candidate:
             dialSeeds()
         case .deadMember, .duplicate:
             break
         case .dialBack(let peer):
-            dialBackFailed(peer, dial.address)
+            handleFailedDialBack(to: peer, at: dial.address)
         case .crashVote(let peer):
-            if isRejection {
+            if outcome.isRejection {
                 recordRejectedDial(peer)
             }
-        case .member(let peer), .additional(let peer):
-            guard let link = links[peer], let member = members[peer] else { return }
-            if isRejection {
+        case .additional(let peer):
+            if outcome.isRejection, links.contains(peer) {
                 recordRejectedDial(peer)
             }
-            guard case .member = dial.target, link.open.isEmpty, member.status.isPresent, keepsConnection(to: peer) else { return }
-            let jitter = random.duration(upTo: link.backoff / 4)
-            links.change(peer) { $0.backoff = min(configuration.backoffMax, Self.memberBackoffMax, $0.backoff * 2) }
-            self.dial(peer, in: cooldown ?? link.backoff + jitter)
+        case .member(let peer):
+            handleFailedMemberDial(to: peer, outcome: outcome)
         }
     }
 
-    // MARK: Discovered addresses
-
-    private var candidateDials: Int { dials.values.count { $0.target == .candidate } }
-
-    /// Dials each discovered address that is not yet matched to a member, if its dial is due. Schedules the next attempt. O(addresses).
-    mutating func dialSeeds() {
-        guard stage == .joined, !seeds.isEmpty else { return }
-        var availableDials = min(configuration.candidateDialsMax - candidateDials, configuration.dialsMax - dials.count)
-        while availableDials > 0, let address = nextSeed(), let seed = seeds[address], seed.dialAt <= now {
-            availableDials -= 1
-            seeds.change(address) { $0.isDialling = true }
-            startDial(to: address, .candidate, expecting: nil, limit: configuration.dialTimeout)
+    /// Schedules another attempt, with exponential backoff, if this peer still needs a connection to the member.
+    private mutating func handleFailedMemberDial(to peer: PeerID, outcome: ConnectionOutcome) {
+        guard let link = links[peer], let member = members[peer] else { return }
+        if outcome.isRejection {
+            recordRejectedDial(peer)
         }
-        if availableDials > 0, let address = nextSeed(), let seed = seeds[address] {
-            scheduleSeedDials(at: seed.dialAt)
-        }
-        if let cooldownEnd = ownAddresses.values.filter({ $0 > now }).min() {
-            scheduleSeedDials(at: cooldownEnd)
+        guard link.open.isEmpty, member.status.isPresent, keepsConnection(to: peer) else { return }
+
+        let jitter = jitter(forBackoff: link.backoff)
+        let backoffMax = min(configuration.backoffMax, Self.memberBackoffMax)
+        links.change(peer) { $0.backoff = min(backoffMax, $0.backoff * 2) }
+        if case .foreign(let reason) = outcome, !outcome.isRejection {
+            dial(peer, in: cooldown(after: reason))
+        } else {
+            dial(peer, in: link.backoff + jitter)
         }
     }
 
-    private mutating func scheduleSeedDials(at time: Instant) {
-        seedsAt = seedsAt.map { min($0, time) } ?? time
+    /// Draws a delay of up to a quarter of the backoff, so that peers do not retry in step.
+    mutating func jitter(forBackoff backoff: Duration) -> Duration {
+        random.duration(upTo: backoff / 4)
     }
+}
 
-    private func nextSeed() -> PeerAddress? {
-        var best: (at: Instant, rank: UInt64, address: PeerAddress)?
-        for (address, seed) in seeds where !seed.isKnown && !seed.isDialling && canDial(address) {
-            let at = max(seed.dialAt, now)
-            if let best, best.at < at || best.at == at && best.rank <= seed.rank {
-                continue
-            }
-            best = (at, seed.rank, address)
+extension GossipMachine.ConnectionOutcome {
+    /// Whether a dial with this outcome is evidence that the member's process is gone.
+    fileprivate var isRejection: Bool {
+        switch self {
+        case .refused, .foreign(.cluster), .foreign(.secret):
+            true
+        default:
+            false
         }
-        return best?.address
     }
 }

@@ -3,26 +3,29 @@ internal import PeerCacheCore
 /// Spreads updates in three ways: piggybacked on probes, in periodic gossip rounds, and in an immediate *flush* when a status changes.
 extension GossipMachine {
     private static let updatesPerMessageMax = 1_024
-    private static let flushMembers = 4
-    private static let flushGap = Duration.milliseconds(20)
-    private static let flushTokensMax = 10
-    private static let flushTokenEvery = Duration.milliseconds(100)
+    /// The number of members that each flush is sent to. A second flush follows, and goes to as many other members.
+    private static let flushFanout = 4
     private static let secondFlushAfter = Duration.milliseconds(50)
 
     /// The number of alive or suspect members, including this peer. This is N in the protocol's formulas.
     var memberCount: Int { max(1, placedCount) }
 
-    private var sendsMax: Int { configuration.retransmitFactor * max(1, IntegerLogarithm.base10RoundedUp(memberCount + 1)) }
+    /// The number of times that each update is sent.
+    private var sendsMax: Int {
+        let logarithm = IntegerLogarithm.base10RoundedUp(memberCount + 1)
+        return configuration.retransmitFactor * max(1, logarithm)
+    }
 
     /// Queues an update with the member's current state. Set `withRecord` if other peers may not have the member's record yet.
     mutating func enqueueUpdate(_ id: PeerID, withRecord: Bool, accuser: UInt32 = 0, urgently: Bool) {
         guard let member = members[id], !configuration.isObserver else { return }
         queue.add(MemberUpdate(member, accuser: accuser, withRecord: withRecord), record: member.record)
         if urgently {
-            isUrgent = true
+            hasUrgentUpdate = true
         }
     }
 
+    /// Returns the updates to piggyback on a probe message, and counts them as sent.
     mutating func takeUpdates() -> [MemberUpdate] {
         if queue.isEmpty {
             return []
@@ -39,45 +42,43 @@ extension GossipMachine {
             gossipAt = nil
             flushAt = nil
             secondFlushAt = nil
-            isUrgent = false
+            hasUrgentUpdate = false
             return
         }
-        if isUrgent, flushAt == nil {
-            flushAt = flushTime()
+        flushIfDue()
+        gossipIfDue()
+    }
+
+    private mutating func flushIfDue() {
+        if hasUrgentUpdate, flushAt == nil {
+            flushAt = flushLimiter.nextFlushTime(now: now)
         }
-        if let due = flushAt, due <= now {
+        if isDue(flushAt) {
             flush()
         }
-        if let due = secondFlushAt, due <= now {
+        if isDue(secondFlushAt) {
             secondFlushAt = nil
-            sendUpdates(to: randomMembers(Self.flushMembers, except: lastFlushedTo), bytes: configuration.piggybackBytesMax)
+            let receivers = randomMembers(Self.flushFanout, except: lastFlushedTo)
+            sendUpdates(to: receivers, bytes: configuration.piggybackBytesMax)
         }
+    }
+
+    private mutating func gossipIfDue() {
         guard let due = gossipAt else {
             gossipAt = now + configuration.gossipEvery
             return
         }
         guard due <= now else { return }
         gossipAt = queue.isEmpty ? nil : now + configuration.gossipEvery
-        sendUpdates(to: randomMembers(configuration.gossipFanout), bytes: configuration.roundBytesMax)
-    }
-
-    /// Returns the earliest time for the next flush. Flushes are at least 20 ms apart, and limited to 10 per second on average.
-    private mutating func flushTime() -> Instant {
-        let newTokens = (now - flushTokensAt).nanosecondsSaturating / Self.flushTokenEvery.nanosecondsSaturating
-        if newTokens > 0 {
-            flushTokens = Int(min(Int64(Self.flushTokensMax), Int64(flushTokens) + min(newTokens, Int64(Self.flushTokensMax))))
-            flushTokensAt = now
-        }
-        let next = flushTokens > 0 ? now : flushTokensAt + Self.flushTokenEvery
-        return lastFlushAt.map { max(next, $0 + Self.flushGap) } ?? next
+        let receivers = randomMembers(configuration.gossipFanout)
+        sendUpdates(to: receivers, bytes: configuration.roundBytesMax)
     }
 
     private mutating func flush() {
         flushAt = nil
-        isUrgent = false
-        flushTokens = max(0, flushTokens - 1)
-        lastFlushAt = now
-        lastFlushedTo = randomMembers(Self.flushMembers)
+        hasUrgentUpdate = false
+        flushLimiter.recordFlush(at: now)
+        lastFlushedTo = randomMembers(Self.flushFanout)
         secondFlushAt = now + Self.secondFlushAfter
         sendUpdates(to: lastFlushedTo, bytes: configuration.piggybackBytesMax)
     }
@@ -101,45 +102,20 @@ extension GossipMachine {
         }
     }
 
-    // MARK: Choosing members
-
-    /// Returns up to `count` distinct random members other than this peer. They are sampled from `links` rather than the member table,
-    /// because after many restarts the table consists mostly of departed members.
-    mutating func randomMembers(
-        _ count: Int,
-        except excluded: [PeerID] = [],
-        where isEligible: (Member) -> Bool = { $0.status.isPresent }
-    ) -> [PeerID] {
-        let ids = links.keys
-        guard count > 0, !ids.isEmpty else { return [] }
-        var chosen: [PeerID] = []
-        if ids.count <= 4 * (count + excluded.count) + 16 {
-            var all = ids.filter { id in id != me.id && !excluded.contains(id) && members[id].map(isEligible) ?? false }
-            while chosen.count < count, !all.isEmpty {
-                let index = random.below(all.count)
-                chosen.append(all[index])
-                all.swapAt(index, all.count - 1)
-                all.removeLast()
-            }
-            return chosen
-        }
-        for _ in 0..<8 * (count + 2) where chosen.count < count {
-            let id = ids[random.below(ids.count)]
-            if id != me.id, !excluded.contains(id), !chosen.contains(id), members[id].map(isEligible) ?? false {
-                chosen.append(id)
-            }
-        }
-        return chosen
-    }
-
     // MARK: Sending
+
+    /// Sends a single update, bypassing the broadcast queue.
+    mutating func sendUpdate(_ update: MemberUpdate, to peer: PeerID, on connection: ConnectionID) {
+        send(.updates(placement: digest, [update]), to: peer, on: connection)
+    }
 
     /// Sends a message on the preferred connection. If none is open, queues the message and dials the peer.
     mutating func sendOrQueue(_ message: GossipMessage, to peer: PeerID) {
         if let link = links[peer], let connection = preferredConnection(link) {
-            return send(message, to: peer, on: connection)
+            send(message, to: peer, on: connection)
+            return
         }
-        guard members[peer]?.status.isPresent == true else { return }
+        guard isPresent(peer) else { return }
         links.change(peer) { link in
             if link.waiting.count >= Link.waitingMax {
                 link.waiting.removeFirst()
@@ -154,12 +130,19 @@ extension GossipMachine {
             return
         }
         if case .ping = message {
-            links.change(peer) { link in
-                for index in link.open.indices where link.open[index].id == connection {
-                    link.open[index].unansweredPingAt = link.open[index].unansweredPingAt ?? now
+            recordPing(to: peer, on: connection)
+        }
+        effects.append(.send(message, to: peer, on: connection))
+    }
+
+    /// Records when the connection's oldest unanswered ping was sent, which is how a stuck connection is recognized.
+    private mutating func recordPing(to peer: PeerID, on connection: ConnectionID) {
+        links.change(peer) { link in
+            for index in link.open.indices where link.open[index].id == connection {
+                if link.open[index].unansweredPingAt == nil {
+                    link.open[index].unansweredPingAt = now
                 }
             }
         }
-        effects.append(.send(message, to: peer, on: connection))
     }
 }

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// The interface between the machine and the transport that drives it.
 extension GossipMachine {
     /// An event that the transport passes to the machine. Each call to `handle` takes exactly one.
     package enum Input: Hashable, Sendable {

@@ -1,16 +1,23 @@
 internal import PeerCacheCore
 
+/// Merges member entries from handshakes, gossip and full syncs into the member table.
 extension GossipMachine {
+    /// The maximum number of unknown records that one gossip message can make this peer fetch.
     private static let fetchesPerMessage = 64
 
     /// Where a member entry came from. The source decides whether this peer verifies the entry first, and whether it gossips the entry.
-    enum Source {
+    enum Source: Equatable {
         /// This peer observed the member's state directly.
         case firstHand
         /// The entry arrived in a gossip update. For a suspicion, `accuser` is the origin tag of the suspecting peer.
         case gossip(PeerID, accuser: UInt32)
         /// The entry arrived in a full sync.
         case table(PeerID)
+
+        var accuser: UInt32 {
+            guard case .gossip(_, let accuser) = self else { return MemberUpdate.noAccuser }
+            return accuser
+        }
     }
 
     /// Merges gossip updates and fetches any missing records. Returns `true` if an update reports this peer as suspect or dead.
@@ -23,16 +30,16 @@ extension GossipMachine {
         var isAccused = false
         for update in updates {
             if update.id == me.id {
-                // Another process seems to be using this peer's ID. Fetch that process's record to learn its address.
-                if update.record == nil, update.status != .left, indicatesDuplicate(update), canVerifyDuplicate {
+                if needsRecordOfDuplicate(update) {
                     missing.append(me.id)
                 }
-                if handleUpdateAboutSelf(update) {
+                let needsReply = handleUpdateAboutSelf(update)
+                if needsReply {
                     isAccused = true
                 }
             } else if let record = update.record ?? knownRecord(for: update) {
                 let member = Member(record, status: update.status, cause: update.cause, since: update.since)
-                merge(member, .gossip(sender, accuser: update.accuser))
+                merge(member, from: .gossip(sender, accuser: update.accuser))
             } else if isNewer(update), missing.count < Self.fetchesPerMessage {
                 missing.append(update.id)
             }
@@ -41,6 +48,12 @@ extension GossipMachine {
             send(.fetch(missing), to: sender, on: connection)
         }
         return isAccused
+    }
+
+    /// Whether the update suggests that another process uses this peer's ID, but lacks the record with that process's address.
+    private func needsRecordOfDuplicate(_ update: MemberUpdate) -> Bool {
+        guard update.record == nil, update.status != .left else { return false }
+        return indicatesDuplicate(update) && canVerifyDuplicate
     }
 
     /// Looks up the record that an update refers to, and returns a copy with the update's incarnation. Returns `nil` if it is unknown.
@@ -59,112 +72,127 @@ extension GossipMachine {
     }
 
     /// Merges an entry into the table if it supersedes the local one.
-    mutating func merge(_ received: Member, _ source: Source) {
+    mutating func merge(_ received: Member, from source: Source) {
         let id = received.record.id
         if let problem = received.record.problem {
-            return trace(.recordRefused(id, problem))
+            trace(.recordRefused(id, problem))
+            return
         }
         if id == me.id {
             handleUpdateAboutSelf(MemberUpdate(received, withRecord: true))
             return
         }
+
         let remote = normalized(received)
         // Departed members are purged every hour. Do not add one back from a peer that has not purged it yet.
-        if !remote.status.isPresent, remote.since < departedCutoff {
-            return
+        guard remote.isListed(cutoff: departedCutoff) else { return }
+        if let local = members[id] {
+            merge(remote, into: local, from: source)
+        } else {
+            addUnknownMember(remote, from: source)
         }
-        let local = members[id]
-        let result = local?.merged(with: remote) ?? remote
-        guard result != local else {
-            if case .gossip(_, let accuser) = source, let local, remote.status == .suspect, local.status == .suspect,
-                local.record.incarnation == remote.record.incarnation
-            {
-                recordSuspicion(of: id, local.record.incarnation, by: accuser)
-            }
-            return
-        }
-        if let local, local.status.isPresent, result.status == .dead, !configuration.isObserver {
-            switch source {
-            case .gossip(let sender, _):
-                if hasRecentFrame(id) {
-                    return startFinalChallenges(remote, from: sender)
-                }
-            case .table(let sender):
-                if local.status == .alive || hasRecentFrame(id) {
-                    return verifySyncedDeath(remote, local, from: sender)
-                }
-            case .firstHand:
-                break
-            }
-        }
-        if result.status.isPresent, local?.status.isPresent != true, let existing = originTags[id.originTag], existing != id {
-            // The origin tag is already taken. The peer that started later must generate a new ID.
-            if existing == me.id {
-                verifyDuplicate(result.record)
-            }
-            return trace(.originTagTaken(id: id, holder: existing))
-        }
-        guard local != nil || makeRoom(for: remote) else { return }
-        adopt(result, over: local, source)
     }
 
-    /// Handles a death reported by a full sync. The report may date from a partition that has since healed, so the member may refute it.
-    private mutating func verifySyncedDeath(_ report: Member, _ local: Member, from sender: PeerID) {
-        if hasRecentFrame(report.record.id) {
-            startFinalChallenges(report, from: sender)
+    private mutating func merge(_ remote: Member, into local: Member, from source: Source) {
+        let result = local.merged(with: remote)
+        if result == local {
+            countConfirmation(remote, of: local, from: source)
+        } else if local.status.isPresent, result.status == .dead {
+            handleDeathReport(remote, about: local, from: source)
+        } else if !local.status.isPresent, let holder = originTagHolder(conflictingWith: result) {
+            rejectForOriginTag(result.record, heldBy: holder)
         } else {
+            adopt(result, over: local, from: source)
+        }
+    }
+
+    private mutating func addUnknownMember(_ member: Member, from source: Source) {
+        if let holder = originTagHolder(conflictingWith: member) {
+            rejectForOriginTag(member.record, heldBy: holder)
+            return
+        }
+        if members.count >= configuration.membersMax {
+            guard member.status.isPresent, let oldest = oldestDeparted() else {
+                trace(.tableFull(member.record.id))
+                return
+            }
+            purge(oldest)
+        }
+        adopt(member, over: nil, from: source)
+    }
+
+    /// Counts a gossiped suspicion as a confirmation if the table already lists the same suspicion.
+    private mutating func countConfirmation(_ remote: Member, of local: Member, from source: Source) {
+        guard case .gossip(_, let accuser) = source else { return }
+        guard remote.status == .suspect, local.status == .suspect else { return }
+        guard remote.record.incarnation == local.record.incarnation else { return }
+        recordSuspicion(of: local.record, by: accuser)
+    }
+
+    /// Returns the present member that already has the origin tag that `member` needs, if there is one.
+    private func originTagHolder(conflictingWith member: Member) -> PeerID? {
+        let id = member.record.id
+        guard member.status.isPresent, let holder = originTags[id.originTag], holder != id else { return nil }
+        return holder
+    }
+
+    /// Rejects a record whose origin tag is already taken. The peer that started later must generate a new ID.
+    private mutating func rejectForOriginTag(_ record: MemberRecord, heldBy holder: PeerID) {
+        if holder == me.id {
+            verifyDuplicate(record)
+        }
+        trace(.originTagTaken(id: record.id, holder: holder))
+    }
+
+    /// Accepts a report that a present member is dead, unless the report is doubtful. In that case, the member may refute it first.
+    private mutating func handleDeathReport(_ report: Member, about local: Member, from source: Source) {
+        let canChallenge = !configuration.isObserver
+        let isResponsive = hasRecentFrame(local.record.id)
+        switch source {
+        case .gossip(let sender, _) where canChallenge && isResponsive, .table(let sender) where canChallenge && isResponsive:
+            startFinalChallenges(report, from: sender)
+        case .table where canChallenge && local.status == .alive:
+            // A report in a full sync may date from a partition that has since healed.
             suspect(local, deathReport: report)
+        default:
+            adopt(local.merged(with: report), over: local, from: source)
         }
     }
 
     /// Applies a death report after the member has failed to respond to its challenges.
-    mutating func apply(_ report: Member) {
+    mutating func applyDeathReport(_ report: Member) {
         guard let local = members[report.record.id] else { return }
         let result = local.merged(with: report)
         if result != local {
-            adopt(result, over: local, .gossip(me.id, accuser: 0))
+            adopt(result, over: local, from: .gossip(me.id, accuser: MemberUpdate.noAccuser))
         }
     }
 
-    private mutating func adopt(_ result: Member, over local: Member?, _ source: Source) {
-        let id = result.record.id
+    /// Stores a merged entry and queues it for gossip.
+    private mutating func adopt(_ result: Member, over local: Member?, from source: Source) {
         put(result, over: local)
-        let accuser: UInt32 =
-            if case .gossip(_, let accuser) = source {
-                accuser
-            } else {
-                0
-            }
         if result.status == .suspect, !configuration.isObserver {
-            recordSuspicion(of: id, result.record.incarnation, by: accuser)
+            recordSuspicion(of: result.record, by: source.accuser)
         }
         if case .table = source, !gossipsSyncedEntries {
             return
         }
-        let hasNewRecord = local?.record.hlc != result.record.hlc
-        let isFirstHand =
-            if case .firstHand = source {
-                true
-            } else {
-                false
-            }
-        let isUrgent = local.map { $0.status != result.status } ?? isFirstHand
-        let withRecord = hasNewRecord || local?.status.isPresent != true && result.status.isPresent
-        enqueueUpdate(id, withRecord: withRecord, accuser: accuser, urgently: isUrgent)
+
+        let id = result.record.id
+        guard let local else {
+            enqueueUpdate(id, withRecord: true, accuser: source.accuser, urgently: source == .firstHand)
+            return
+        }
+        let hasNewRecord = local.record.hlc != result.record.hlc
+        let hasReturned = !local.status.isPresent && result.status.isPresent
+        let hasNewStatus = local.status != result.status
+        enqueueUpdate(id, withRecord: hasNewRecord || hasReturned, accuser: source.accuser, urgently: hasNewStatus)
     }
 
     /// Whether to gossip entries received in a full sync. A peer that has just joined does not, because the others already know them.
-    private var gossipsSyncedEntries: Bool { firstContactAt.map { now - $0 > configuration.resyncAfterSilence } ?? false }
-
-    mutating func recordSuspicion(of id: PeerID, _ incarnation: UInt32, by accuser: UInt32) {
-        switch links.change(id, { $0.suspicion == nil }) {
-        case true?:
-            startSuspicion(of: id, incarnation: incarnation, accuser: accuser)
-        case false?:
-            confirmSuspicion(id, by: accuser)
-        case nil:
-            break
-        }
+    private var gossipsSyncedEntries: Bool {
+        guard let firstContactAt else { return false }
+        return now - firstContactAt > configuration.resyncAfterSilence
     }
 
     /// Sanitizes a received entry, so that only `dead` members have a cause and no departure time is in the future.
@@ -181,17 +209,5 @@ extension GossipMachine {
         }
         member.since = received.status.isPresent ? 0 : min(received.since, now.hlc)
         return member
-    }
-
-    private mutating func makeRoom(for newcomer: Member) -> Bool {
-        if members.count < configuration.membersMax {
-            return true
-        }
-        if newcomer.status.isPresent, let oldest = oldestDeparted() {
-            purge(oldest)
-            return true
-        }
-        trace(.tableFull(newcomer.record.id))
-        return false
     }
 }

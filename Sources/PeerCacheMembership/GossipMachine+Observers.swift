@@ -3,6 +3,9 @@ internal import PeerCacheCore
 /// An observer is a client that follows the member table without joining the cluster. It polls members for changes to the table. Members
 /// keep no state about observers, and ignore what observers report about other peers.
 extension GossipMachine {
+    /// An observer removes a member that table summaries have not listed for this long.
+    private static let unlistedTimeout = Duration.seconds(5)
+
     // MARK: Member side
 
     /// Whether an observer may send this message. Observers may only compare tables and fetch records.
@@ -29,46 +32,42 @@ extension GossipMachine {
     /// Sends an observer a summary of the whole table if the digests differ. The observer then fetches the records that it lacks.
     private mutating func compare(_ remote: TableDigest, withObserver observer: PeerID, on connection: ConnectionID) {
         if remote.cutoff != departedCutoff {
-            return send(.digest(tableDigest), to: observer, on: connection)
+            send(.digest(tableDigest), to: observer, on: connection)
+        } else if !remote.hasSameHash(as: tableDigest) {
+            sendSummaries(of: IDRanges.all, cutoff: departedCutoff, to: observer, on: connection)
         }
-        if remote.low == digest, remote.high == secondDigest {
-            return
-        }
-        sendSummaries(Self.everyRange, departedCutoff, to: observer, on: connection)
     }
 
     // MARK: Observer side
 
     /// Keeps enough connections open and sends a digest to one connected member. Called once per period.
     mutating func pollMembers() {
-        let open = links.keys.filter { links[$0]?.open.isEmpty == false && members[$0]?.status.isPresent == true }
-        if open.count < configuration.observedPeers {
-            for peer in randomMembers(configuration.observedPeers - open.count, except: open) {
-                dialSoon(peer)
-            }
+        let connected = links.keys.filter { isConnected(to: $0) && isPresent($0) }
+        let missingCount = configuration.observedPeers - connected.count
+        for peer in randomMembers(missingCount, except: connected) {
+            dialSoon(peer)
         }
-        // No member is connected. The known members may all have been replaced, so repeat discovery soon.
-        if open.isEmpty {
-            resolveAt = resolveAt.map { min($0, now + Self.resolveEverySearching) }
-        }
-        if !open.isEmpty {
-            sendDigest(to: open[random.below(open.count)])
+
+        if !connected.isEmpty {
+            let index = random.below(connected.count)
+            sendDigest(to: connected[index])
+        } else if let due = resolveAt {
+            // The known members may all have been replaced, so repeat discovery soon.
+            resolveAt = min(due, now + Self.resolveEverySearching)
         }
     }
 
-    private static let unlistedFor = Duration.seconds(5)
-
     /// Removes members that the received table summaries have not listed for several seconds. This is needed if the whole cluster was
     /// replaced while the observer was disconnected. The new members never knew the old members, so they cannot report them as gone.
-    mutating func dropUnlisted(_ remote: TableSummary, _ cutoff: UInt64) {
+    mutating func dropUnlisted(_ remote: TableSummary, cutoff: UInt64) {
         let listed = Set(remote.entries.map(\.id))  // Never iterated, so its order cannot affect determinism.
-        for member in members.values where isListed(member, cutoff) {
+        for member in members.values where member.isListed(cutoff: cutoff) {
             let id = member.record.id
             guard remote.from <= id, id <= remote.through else { continue }
             if listed.contains(id) {
                 unlisted[id] = nil
             } else if let since = unlisted[id] {
-                guard now - since >= Self.unlistedFor else { continue }
+                guard now - since >= Self.unlistedTimeout else { continue }
                 unlisted[id] = nil
                 drop(member)
             } else {

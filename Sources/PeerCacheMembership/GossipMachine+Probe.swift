@@ -3,7 +3,13 @@ internal import PeerCacheCore
 /// Probes one member per period. A probe first pings its target directly. If there is no response, the probe asks other members (relays) to
 /// ping the target, and opens new connections to the target.
 extension GossipMachine {
+    /// The maximum number of indirect probes that this peer performs for other members at a time.
     private static let relaysMax = 256
+    /// Indirect probes wait for at least this many round trips, so that a slow network alone does not trigger them.
+    private static let roundTripsBeforeIndirectProbe: Int64 = 3
+    /// Timeouts do not grow any further once the round-trip time reaches ten seconds.
+    private static let roundTripNanosecondsMax: Int64 = 10_000_000_000
+    private static let nanosecondsPerMicrosecond: Int64 = 1_000
 
     /// The probe period. It is longer than configured if this peer is unhealthy or the network is slow.
     private var period: Duration {
@@ -13,12 +19,18 @@ extension GossipMachine {
         if actualDelay <= configuredDelay {
             return scaledPeriod
         }
-        return scaledPeriod * (actualDelay.nanosecondsSaturating / 1_000) / max(1, configuredDelay.nanosecondsSaturating / 1_000)
+
+        // Stretch the period by the same factor as the delay.
+        let actualMicroseconds = actualDelay.nanosecondsSaturating / Self.nanosecondsPerMicrosecond
+        let configuredMicroseconds = configuredDelay.nanosecondsSaturating / Self.nanosecondsPerMicrosecond
+        return scaledPeriod * actualMicroseconds / max(1, configuredMicroseconds)
     }
 
     /// The delay before indirect probes start, which is at least three round trips.
     private var indirectProbeOffset: Duration {
-        max(scaled(configuration.indirectProbeOffset), .nanoseconds(min(roundTrip, 10_000_000_000) * 3))
+        let cappedRoundTrip = min(roundTrip, Self.roundTripNanosecondsMax)
+        let networkDelay = Duration.nanoseconds(cappedRoundTrip * Self.roundTripsBeforeIndirectProbe)
+        return max(scaled(configuration.indirectProbeOffset), networkDelay)
     }
 
     mutating func startPeriod() {
@@ -26,29 +38,43 @@ extension GossipMachine {
         probeAt = now + period
         runMaintenance()
         if configuration.isObserver {
-            return pollMembers()
+            pollMembers()
+            return
         }
+
         guard let target = nextTarget() else { return }
-        sequence &+= 1
-        probe = Probe(target: target, sequence: sequence, startedAt: now, endsAt: now + period)
+        probe = Probe(target: target, sequence: nextSequence(), startedAt: now, endsAt: now + period)
         probeStepAt = now
         stepProbe()
     }
 
     /// Returns the next present member in the round, and shuffles a new round when this one ends. O(members) once per round.
     private mutating func nextTarget() -> PeerID? {
-        for _ in 0..<2 {
-            while probeRoundIndex < probeRound.count {
-                let target = probeRound[probeRoundIndex]
-                probeRoundIndex += 1
-                if let member = members[target], member.status.isPresent {
-                    return target
-                }
+        if let target = nextTargetInRound() {
+            return target
+        }
+        startProbeRound()
+        if let target = nextTargetInRound() {
+            return target
+        }
+        startProbeRound()
+        return nil
+    }
+
+    private mutating func nextTargetInRound() -> PeerID? {
+        while probeRoundIndex < probeRound.count {
+            let target = probeRound[probeRoundIndex]
+            probeRoundIndex += 1
+            if isPresent(target) {
+                return target
             }
-            probeRound = probeTargets().shuffled(using: &random)
-            probeRoundIndex = 0
         }
         return nil
+    }
+
+    private mutating func startProbeRound() {
+        probeRound = probeTargets().shuffled(using: &random)
+        probeRoundIndex = 0
     }
 
     /// Returns the members to probe. In a small cluster, this peer probes all others. In a large one, it probes only those that it watches.
@@ -56,13 +82,36 @@ extension GossipMachine {
         if presentCount > configuration.fullMeshMax {
             return watchedByMe()
         }
-        return members.values.filter { $0.status.isPresent && $0.record.id != me.id }.map(\.record.id)
+        return members.values.filter(isOtherPresentMember).map(\.record.id)
     }
 
+    /// Inserts a new member at a random position in the rest of the round.
     mutating func addToProbeRound(_ id: PeerID) {
         guard presentCount <= configuration.fullMeshMax, !configuration.isObserver else { return }
-        let left = probeRound.count - probeRoundIndex
-        probeRound.insert(id, at: probeRoundIndex + random.below(left + 1))
+        let remainingCount = probeRound.count - probeRoundIndex
+        let offset = random.below(remainingCount + 1)
+        probeRound.insert(id, at: probeRoundIndex + offset)
+    }
+
+    /// Makes `peer` the next probe target. Each round allows only a limited number of extra probes. Otherwise, a connection that keeps
+    /// failing could prevent the other members from being probed. O(members).
+    mutating func probeNext(_ peer: PeerID) {
+        if probe?.target == peer || configuration.isObserver {
+            return
+        }
+        let roundLengthMax = 2 * min(members.count, configuration.fullMeshMax)
+        if let index = probeRound[probeRoundIndex...].firstIndex(of: peer) {
+            probeRound.remove(at: index)
+        } else if probeRound.count >= roundLengthMax {
+            return
+        }
+        probeRound.insert(peer, at: probeRoundIndex)
+    }
+
+    /// Returns an unused sequence number for a ping.
+    mutating func nextSequence() -> UInt64 {
+        sequence &+= 1
+        return sequence
     }
 
     // MARK: Steps
@@ -71,40 +120,43 @@ extension GossipMachine {
     mutating func stepProbe() {
         probeStepAt = nil
         guard let current = probe, !current.isAnswered, links.contains(current.target) else { return }
-        let pings = configuration.pingOffsets.count
-        if current.step < pings {
-            ping(current.target, current.sequence)
+        let pingCount = configuration.pingOffsets.count
+        if current.step < pingCount {
+            ping(current.target, sequence: current.sequence)
         } else {
-            if current.step == pings {
+            let dialIndex = current.step - pingCount
+            if dialIndex == 0 {
                 requestIndirectProbes()
             }
-            if current.step - pings < configuration.freshDialsMax {
+            if dialIndex < configuration.freshDialsMax {
                 dialAdditional(current.target)
             }
         }
+
         probe?.step += 1
-        guard let next = stepTime(current.step + 1) else { return }
-        let at = current.startedAt + next
-        if at < current.endsAt {
-            probeStepAt = max(at, now)
+        guard let nextOffset = offset(ofStep: current.step + 1) else { return }
+        let nextStepAt = current.startedAt + nextOffset
+        if nextStepAt < current.endsAt {
+            probeStepAt = max(nextStepAt, now)
         }
     }
 
     /// Returns the offset of a step from the start of the probe, or `nil` if there is no such step.
-    private func stepTime(_ step: Int) -> Duration? {
-        let pings = configuration.pingOffsets.count
-        if step < pings {
+    private func offset(ofStep step: Int) -> Duration? {
+        let pingCount = configuration.pingOffsets.count
+        if step < pingCount {
             return scaled(configuration.pingOffsets[step])
         }
-        let dialIndex = step - pings
+        let dialIndex = step - pingCount
         if dialIndex > 0, dialIndex >= configuration.freshDialsMax {
             return nil
         }
         return indirectProbeOffset + scaled(configuration.freshDialEvery) * dialIndex
     }
 
-    private mutating func ping(_ target: PeerID, _ sequence: UInt64) {
-        sendOrQueue(.ping(sequence: sequence, placement: digest, updates: takeUpdates()), to: target)
+    private mutating func ping(_ target: PeerID, sequence: UInt64) {
+        let updates = takeUpdates()
+        sendOrQueue(.ping(sequence: sequence, placement: digest, updates: updates), to: target)
     }
 
     private mutating func requestIndirectProbes() {
@@ -112,7 +164,8 @@ extension GossipMachine {
         let chosen = randomMembers(configuration.indirectProbeCount, except: [current.target]) { $0.status == .alive }
         probe?.relays = chosen.count
         for peer in chosen {
-            sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: takeUpdates()), to: peer)
+            let updates = takeUpdates()
+            sendOrQueue(.relay(sequence: current.sequence, target: current.target, updates: updates), to: peer)
         }
     }
 
@@ -120,43 +173,57 @@ extension GossipMachine {
         guard let ended = probe else { return }
         probe = nil
         probeStepAt = nil
-        guard !ended.isAnswered, let member = members[ended.target], member.status.isPresent else { return }
-        // A relay that cannot reach the target sends a nack. If the nacks are missing too, this peer may itself be slow or partitioned, so
-        // its health score worsens. If only one relay was asked, a missing nack is ignored, because the relay may be at fault.
-        let missing = ended.relays == 1 ? 0 : ended.relays - ended.nacks
-        changeHealth(by: ended.relays > 0 ? max(0, missing) : 1)
+        guard !ended.isAnswered, let member = presentMember(ended.target) else { return }
+
+        changeHealth(by: healthPenalty(forFailed: ended))
         trace(.probeFailed(ended.target))
-        if now < suspicionsResumeAt {
-            return
+        if now >= suspicionsResumeAt {
+            suspect(member)
         }
-        suspect(member)
+    }
+
+    /// Returns by how much a failed probe worsens the health score. A relay that cannot reach the target sends a nack. If the nacks are
+    /// missing too, this peer may itself be slow or partitioned.
+    private func healthPenalty(forFailed probe: Probe) -> Int {
+        switch probe.relays {
+        case 0:
+            return 1
+        case 1:
+            // A single missing nack is ignored, because the relay may be at fault.
+            return 0
+        default:
+            return max(0, probe.relays - probe.nacks)
+        }
     }
 
     // MARK: Responses
 
     /// Handles an ack. It may answer this peer's own probe, a ping that this peer relayed for another member, or a challenge.
     mutating func handleAck(_ sequence: UInt64, by peer: PeerID) {
-        if let current = probe, current.sequence == sequence {
-            probeSucceeded(measured: current.step == 1 && current.target == peer)
+        if let current = probe, current.sequence == sequence, !current.isAnswered {
+            probeSucceeded()
+            // The pings of a probe share a sequence number, so the round trip is known only if just one has been sent.
+            if current.step == 1, current.target == peer {
+                let elapsed = now - current.startedAt
+                noteRoundTrip(elapsed.nanosecondsSaturating)
+            }
         }
         if let relay = relays[sequence], relay.target == peer {
             relays[sequence] = nil
-            sendOrQueue(.ack(sequence: relay.sequence, placement: digest, updates: takeUpdates()), to: relay.requester)
+            let updates = takeUpdates()
+            sendOrQueue(.ack(sequence: relay.sequence, placement: digest, updates: updates), to: relay.requester)
         }
-        if links.change(peer, { $0.suspicion?.sequence == sequence }) == true {
+        if links[peer]?.suspicion?.sequence == sequence {
             clearSuspicion(peer)
         }
-        handleCrashVoteAck(peer, sequence)
+        handleCrashVoteAck(sequence, by: peer)
     }
 
-    mutating func probeSucceeded(measured: Bool) {
+    mutating func probeSucceeded() {
         guard let current = probe, !current.isAnswered else { return }
         probe?.isAnswered = true
         probeStepAt = nil
         changeHealth(by: -1)
-        if measured {
-            noteRoundTrip((now - current.startedAt).nanosecondsSaturating)
-        }
     }
 
     /// Updates `roundTrip`, which estimates the lower quartile of the round-trip times. A faster sample lowers the estimate by 3/64, and a
@@ -166,26 +233,37 @@ extension GossipMachine {
             roundTrip = max(1, sample)
             return
         }
+        // The step is at least 4 ns, so that its quarter does not round down to zero.
         let step = max(4, roundTrip / 16)
-        roundTrip = sample > roundTrip ? roundTrip + step / 4 : max(1, roundTrip - step * 3 / 4)
+        if sample > roundTrip {
+            roundTrip += step / 4
+        } else {
+            roundTrip = max(1, roundTrip - step * 3 / 4)
+        }
     }
 
     // MARK: Relaying
 
+    /// Pings `target` on behalf of another member, or sends that member a nack at once if this is not possible.
     mutating func relay(_ requestSequence: UInt64, to target: PeerID, for requester: PeerID) {
-        guard target != me.id, members[target]?.status.isPresent == true, relays.count < Self.relaysMax else {
-            return sendOrQueue(.nack(sequence: requestSequence, updates: takeUpdates()), to: requester)
+        let relay = Relay(requester: requester, sequence: requestSequence, target: target)
+        guard target != me.id, isPresent(target), relays.count < Self.relaysMax else {
+            sendNack(for: relay)
+            return
         }
-        sequence &+= 1
-        relays[sequence] = Relay(requester: requester, sequence: requestSequence, target: target)
-        ping(target, sequence)
-        schedule(configuration.nackAfter, .relayNack(sequence))
-        schedule(max(configuration.period, configuration.nackAfter * 2), .relayExpiry(sequence))
+
+        let pingSequence = nextSequence()
+        relays[pingSequence] = relay
+        ping(target, sequence: pingSequence)
+        schedule(.relayNack(pingSequence), after: configuration.nackAfter)
+        // An ack that arrives after the nack is still forwarded.
+        let lifetime = max(configuration.period, configuration.nackAfter * 2)
+        schedule(.relayExpiry(pingSequence), after: lifetime)
     }
 
-    mutating func sendNack(_ sequence: UInt64) {
-        guard let relay = relays[sequence] else { return }
-        sendOrQueue(.nack(sequence: relay.sequence, updates: takeUpdates()), to: relay.requester)
+    mutating func sendNack(for relay: Relay) {
+        let updates = takeUpdates()
+        sendOrQueue(.nack(sequence: relay.sequence, updates: updates), to: relay.requester)
     }
 
     mutating func handleNack(_ sequence: UInt64) {

@@ -1,6 +1,8 @@
 internal import PeerCacheCore
 
+/// The types that make up the machine's state.
 extension GossipMachine {
+    /// The machine's position in its life cycle. Commands move it forward, and it never moves back.
     enum Stage: Sendable {
         case idle
         case joined
@@ -22,6 +24,7 @@ extension GossipMachine {
         var open: [Connection] = []
         /// The time of the last frame or handshake on any connection. Initially, the time at which the member became known.
         var lastReceivedAt: Instant
+        /// When the next regular dial to the member is due.
         var dialAt: Instant?
         /// The number of dials in flight to the member, for any purpose.
         var dials = 0
@@ -29,6 +32,7 @@ extension GossipMachine {
         var backoff: Duration
         /// The messages that are waiting for a connection. There are at most `Link.waitingMax`.
         var waiting: [GossipMessage] = []
+        /// When this peer last started a full sync with the member.
         var syncedAt: Instant?
         var suspicion: Suspicion?
         /// When the member was last told that it has been declared dead.
@@ -38,12 +42,19 @@ extension GossipMachine {
         var deathReport: MemberUpdate?
         /// The number of dials made to check the member's advertised address.
         var dialBacks = 0
-        /// When a connection last ended with a protocol error, and the reconnect delay that followed.
+        /// When a connection last ended with a protocol error.
         var protocolErrorAt: Instant?
+        /// The reconnect delay that followed the last protocol error.
         var protocolErrorBackoff: Duration = .zero
 
         static let openMax = 4
         static let waitingMax = 4
+    }
+
+    /// A connection that this peer has closed, and on which frames may still arrive.
+    struct ClosedConnection: Sendable {
+        var id: ConnectionID
+        var peer: PeerID
     }
 
     /// The state of a suspicion. The deadline is computed from `startedAt` each time, because each confirmation moves the deadline earlier.
@@ -75,9 +86,24 @@ extension GossipMachine {
         var periodicChallenges = 0
         var finalChallenges = 0
 
+        var isRunning: Bool {
+            switch phase {
+            case .running:
+                true
+            case .verifying:
+                false
+            }
+        }
+
+        /// Another peer's report of the member's death, if the final challenges are verifying one.
+        var reportBeingVerified: Member? {
+            guard case .verifying(let report) = phase else { return nil }
+            return report
+        }
+
         /// Whether a different peer was found at the member's address, either by this peer or by the peer that reported the member dead.
         var isAddressReused: Bool {
-            if case .verifying(let report?) = phase {
+            if let report = reportBeingVerified {
                 return report.cause == .replaced
             }
             return successor != nil
@@ -92,6 +118,7 @@ extension GossipMachine {
         /// The index of the next step in the sequence of direct pings, relays and dials.
         var step = 0
         var endsAt: Instant
+        /// The number of members that were asked to probe the target indirectly.
         var relays = 0
         var nacks = 0
         var isAnswered = false
@@ -113,7 +140,9 @@ extension GossipMachine {
             case additional(PeerID)
             /// Collects evidence for a crash vote.
             case crashVote(PeerID)
+            /// Contacts a discovered address that is not yet matched to a member.
             case candidate
+            /// Checks whether a dead member was only on the other side of a partition.
             case deadMember
             /// Checks a process that may have this peer's origin tag.
             case duplicate
@@ -133,6 +162,11 @@ extension GossipMachine {
         var address: PeerAddress
         var target: Target
         var startedAt: Instant
+
+        var isAdditional: Bool {
+            guard case .additional = target else { return false }
+            return true
+        }
     }
 
     /// The dial state of an address returned by discovery.

@@ -6,53 +6,70 @@ extension GossipMachine {
     /// Suspects a member, either because this peer's probe failed or because a full sync listed the member as dead (`deathReport`).
     mutating func suspect(_ member: Member, deathReport: Member? = nil) {
         let peer = member.record.id
+        let accuser = me.id.originTag
         switch member.status {
         case .alive:
             put(Member(member.record, status: .suspect), over: member)
-            startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
-            enqueueUpdate(peer, withRecord: false, accuser: me.id.originTag, urgently: true)
+            startSuspicion(of: member.record, by: accuser)
+            enqueueUpdate(peer, withRecord: false, accuser: accuser, urgently: true)
         case .suspect:
-            recordSuspicion(of: peer, member.record.incarnation, by: me.id.originTag)
+            recordSuspicion(of: member.record, by: accuser)
         case .leaving:
             // A leaving member owns no slots, so the suspicion is not gossiped. The suspicion still times out, so that a member that hangs
             // does not stay `leaving` forever.
-            if links.change(peer, { $0.suspicion == nil }) == true {
-                startSuspicion(of: peer, incarnation: member.record.incarnation, accuser: me.id.originTag)
+            if let link = links[peer], link.suspicion == nil {
+                startSuspicion(of: member.record, by: accuser)
             }
         case .left, .dead:
             return
         }
+
         if let deathReport {
             links.change(peer) { $0.suspicion?.deathReport = deathReport }
         }
         if let suspicion = links[peer]?.suspicion, suspicion.periodicChallenges == 0 {
-            sendPeriodicChallenge(peer, suspicion.generation)
+            sendPeriodicChallenge(peer, generation: suspicion.generation)
         }
     }
 
-    mutating func startSuspicion(of peer: PeerID, incarnation: UInt32, accuser: UInt32) {
-        let count = memberCount
-        let logarithm = max(1 << 16, IntegerLogarithm.base10(count))
-        let shortest = scaled(configuration.period * configuration.suspicionFactor) * logarithm / (1 << 16)
-        // Start at the minimum timeout if there are too few members to confirm the suspicion.
-        let longest = count - 2 < configuration.confirmations ? shortest : shortest * configuration.suspicionMaxFactor
+    /// Starts a suspicion, or confirms the existing one. `accuser` is the origin tag of the peer that found the member unresponsive.
+    mutating func recordSuspicion(of record: MemberRecord, by accuser: UInt32) {
+        guard let link = links[record.id] else { return }
+        if link.suspicion == nil {
+            startSuspicion(of: record, by: accuser)
+        } else {
+            confirmSuspicion(of: record.id, by: accuser)
+        }
+    }
+
+    private mutating func startSuspicion(of record: MemberRecord, by accuser: UInt32) {
+        let sizeFactor = max(IntegerLogarithm.one, IntegerLogarithm.base10(memberCount))
+        let baseTimeout = scaled(configuration.period * configuration.suspicionFactor)
+        let minTimeout = baseTimeout * sizeFactor / IntegerLogarithm.one
+
+        // Start at the minimum timeout if there are too few members to confirm the suspicion. The suspect and its accuser cannot.
+        let canBeConfirmed = memberCount - 2 >= configuration.confirmations
+        let maxTimeout = canBeConfirmed ? minTimeout * configuration.suspicionMaxFactor : minTimeout
+
         let suspicion = Suspicion(
-            incarnation: incarnation,
+            incarnation: record.incarnation,
             startedAt: now,
-            accusers: accuser == 0 ? [] : [accuser],
-            minTimeout: shortest,
-            maxTimeout: longest,
+            accusers: accuser == MemberUpdate.noAccuser ? [] : [accuser],
+            minTimeout: minTimeout,
+            maxTimeout: maxTimeout,
             generation: nextGeneration()
         )
-        guard links.change(peer, { $0.suspicion = suspicion }) != nil else { return }
-        scheduleTimeout(of: suspicion, about: peer)
+        guard links.contains(record.id) else { return }
+        links.change(record.id) { $0.suspicion = suspicion }
+        scheduleTimeout(of: suspicion, about: record.id)
     }
 
     /// Shortens the suspicion timeout because another peer has also found the member unresponsive.
-    mutating func confirmSuspicion(_ peer: PeerID, by accuser: UInt32) {
-        guard var suspicion = links[peer]?.suspicion, case .running = suspicion.phase, accuser != 0,
-            suspicion.accusers.count <= configuration.confirmations, !suspicion.accusers.contains(accuser)
-        else { return }
+    private mutating func confirmSuspicion(of peer: PeerID, by accuser: UInt32) {
+        guard var suspicion = links[peer]?.suspicion, suspicion.isRunning else { return }
+        let isNewAccuser = accuser != MemberUpdate.noAccuser && !suspicion.accusers.contains(accuser)
+        guard isNewAccuser, suspicion.accusers.count <= configuration.confirmations else { return }
+
         suspicion.accusers.append(accuser)
         links.change(peer) { $0.suspicion = suspicion }
         scheduleTimeout(of: suspicion, about: peer)
@@ -62,78 +79,103 @@ extension GossipMachine {
     }
 
     private mutating func scheduleTimeout(of suspicion: Suspicion, about peer: PeerID) {
-        let at = max(deadline(of: suspicion), now)
-        timers.add(.suspicion(peer, generation: suspicion.generation), at: at.nanoseconds)
+        let timeoutAt = max(deadline(of: suspicion), now)
+        schedule(.suspicion(peer, generation: suspicion.generation), at: timeoutAt)
     }
 
+    /// Returns when the suspicion times out. The timeout falls from its maximum to its minimum with the logarithm of the confirmations.
     private func deadline(of suspicion: Suspicion) -> Instant {
-        let confirmed = max(0, suspicion.accusers.count - 1)
-        var wait = suspicion.maxTimeout
-        if confirmed > 0, configuration.confirmations > 0 {
+        let confirmations = suspicion.accusers.count - 1
+        var timeout = suspicion.maxTimeout
+        if confirmations > 0, configuration.confirmations > 0 {
             let timeoutRange = suspicion.maxTimeout - suspicion.minTimeout
-            wait -= timeoutRange * IntegerLogarithm.base2(confirmed + 1) / max(1, IntegerLogarithm.base2(configuration.confirmations + 1))
+            let progress = IntegerLogarithm.base2(confirmations + 1)
+            let fullProgress = max(1, IntegerLogarithm.base2(configuration.confirmations + 1))
+            timeout -= timeoutRange * progress / fullProgress
         }
-        return suspicion.startedAt + max(wait, suspicion.minTimeout)
+        return suspicion.startedAt + max(timeout, suspicion.minTimeout)
     }
 
-    mutating func suspicionTimedOut(_ peer: PeerID, _ generation: UInt64) {
-        guard let member = members[peer], member.status.isPresent, var suspicion = links[peer]?.suspicion,
-            suspicion.generation == generation, case .running = suspicion.phase, deadline(of: suspicion) <= now
-        else { return }
+    /// Returns the suspicion that a timer was set for, or `nil` if that suspicion or its phase has ended.
+    private func currentSuspicion(of peer: PeerID, generation: UInt64) -> Suspicion? {
+        guard let suspicion = links[peer]?.suspicion, suspicion.generation == generation else { return nil }
+        return suspicion
+    }
+
+    mutating func suspicionTimedOut(_ peer: PeerID, generation: UInt64) {
+        guard isPresent(peer), var suspicion = currentSuspicion(of: peer, generation: generation) else { return }
+        guard suspicion.isRunning, deadline(of: suspicion) <= now else { return }
         if now < suspicionsResumeAt {
-            return timers.add(.suspicion(peer, generation: generation), at: suspicionsResumeAt.nanoseconds)
+            schedule(.suspicion(peer, generation: generation), at: suspicionsResumeAt)
+            return
         }
         suspicion.phase = .verifying(deathReport: nil)
-        startVerifying(peer, suspicion)
+        startVerifying(suspicion, about: peer)
     }
 
     // MARK: Challenges
 
-    mutating func sendPeriodicChallenge(_ peer: PeerID, _ generation: UInt64) {
-        guard let suspicion = links[peer]?.suspicion, suspicion.generation == generation, case .running = suspicion.phase,
-            suspicion.periodicChallenges < configuration.challengesMax
-        else { return }
+    mutating func sendPeriodicChallenge(_ peer: PeerID, generation: UInt64) {
+        guard let suspicion = currentSuspicion(of: peer, generation: generation), suspicion.isRunning else { return }
+        guard suspicion.periodicChallenges < configuration.challengesMax else { return }
         links.change(peer) { $0.suspicion?.periodicChallenges += 1 }
         challenge(peer)
-        schedule(configuration.challengeInterval, .periodicChallenge(peer, generation: generation))
+        schedule(.periodicChallenge(peer, generation: generation), after: configuration.challengeInterval)
     }
 
-    private mutating func startVerifying(_ peer: PeerID, _ suspicion: Suspicion) {
+    private mutating func startVerifying(_ suspicion: Suspicion, about peer: PeerID) {
         var verifying = suspicion
         verifying.generation = nextGeneration()
         verifying.finalChallenges = 0
         links.change(peer) { $0.suspicion = verifying }
-        sendFinalChallenge(peer, verifying.generation)
+        sendFinalChallenge(peer, generation: verifying.generation)
     }
 
-    mutating func sendFinalChallenge(_ peer: PeerID, _ generation: UInt64) {
-        guard let member = members[peer], member.status.isPresent, let suspicion = links[peer]?.suspicion,
-            suspicion.generation == generation, case .verifying(let report) = suspicion.phase
-        else { return }
-        let sentCount = suspicion.finalChallenges
-        if sentCount >= configuration.finalChallenges {
-            if now < suspicionsResumeAt {
-                return timers.add(.finalChallenge(peer, generation: generation), at: suspicionsResumeAt.nanoseconds)
-            }
-            links.change(peer) { $0.suspicion = nil }
-            guard let report else {
-                return declareDead(member, suspicion.successor == nil ? .silent : .replaced)
-            }
-            return apply(report)
+    /// Sends the next final challenge. If all of them have been sent and remain unanswered, declares the member dead instead.
+    mutating func sendFinalChallenge(_ peer: PeerID, generation: UInt64) {
+        guard let member = presentMember(peer) else { return }
+        guard let suspicion = currentSuspicion(of: peer, generation: generation), !suspicion.isRunning else { return }
+        guard suspicion.finalChallenges < configuration.finalChallenges else {
+            handleUnansweredChallenges(of: suspicion, about: member)
+            return
         }
+
         links.change(peer) { $0.suspicion?.finalChallenges += 1 }
         challenge(peer)
-        let lastChallengeOffset = configuration.finalChallengeInterval * max(0, configuration.finalChallenges - 1)
-        let wait =
-            sentCount + 1 < configuration.finalChallenges
-            ? configuration.finalChallengeInterval : configuration.finalChallengeTimeout - lastChallengeOffset
-        schedule(scaled(wait), .finalChallenge(peer, generation: generation))
+        let wait = waitAfterFinalChallenge(number: suspicion.finalChallenges + 1)
+        schedule(.finalChallenge(peer, generation: generation), after: scaled(wait))
+    }
+
+    /// Returns the time until the next final challenge. After the last one, returns the remainder of `finalChallengeTimeout`.
+    private func waitAfterFinalChallenge(number: Int) -> Duration {
+        if number < configuration.finalChallenges {
+            return configuration.finalChallengeInterval
+        }
+        let elapsed = configuration.finalChallengeInterval * (number - 1)
+        return configuration.finalChallengeTimeout - elapsed
+    }
+
+    private mutating func handleUnansweredChallenges(of suspicion: Suspicion, about member: Member) {
+        let peer = member.record.id
+        if now < suspicionsResumeAt {
+            schedule(.finalChallenge(peer, generation: suspicion.generation), at: suspicionsResumeAt)
+            return
+        }
+
+        links.change(peer) { $0.suspicion = nil }
+        if let report = suspicion.reportBeingVerified {
+            applyDeathReport(report)
+        } else if suspicion.successor != nil {
+            declareDead(member, cause: .replaced)
+        } else {
+            declareDead(member, cause: .silent)
+        }
     }
 
     private mutating func challenge(_ peer: PeerID) {
         guard let link = links[peer], let ping = makeChallenge(for: peer) else { return }
-        for open in link.open {
-            send(ping, to: peer, on: open.id)
+        for connection in link.open {
+            send(ping, to: peer, on: connection.id)
         }
         dialAdditional(peer)
     }
@@ -142,16 +184,14 @@ extension GossipMachine {
     private mutating func makeChallenge(for peer: PeerID) -> GossipMessage? {
         guard var accused = members[peer], var suspicion = links[peer]?.suspicion else { return nil }
         if suspicion.sequence == 0 {
-            sequence &+= 1
-            suspicion.sequence = sequence
+            suspicion.sequence = nextSequence()
             links.change(peer) { $0.suspicion = suspicion }
         }
-        accused.status = .suspect
-        if let report = suspicion.deathReport {
+
+        if let report = suspicion.reportBeingVerified ?? suspicion.deathReport {
             accused = report
-        }
-        if case .verifying(let report?) = suspicion.phase {
-            accused = report
+        } else {
+            accused.status = .suspect
         }
         let update = MemberUpdate(accused, accuser: me.id.originTag, withRecord: false)
         return .ping(sequence: suspicion.sequence, placement: digest, updates: [update])
@@ -166,14 +206,11 @@ extension GossipMachine {
     /// Challenges a member that was reported dead. The report is doubtful, because the member recently sent a frame to this peer.
     mutating func startFinalChallenges(_ report: Member, from sender: PeerID) {
         let peer = report.record.id
-        guard let link = links[peer] else { return }
-        if case .verifying(_?)? = link.suspicion?.phase {
-            return
-        }
+        guard let link = links[peer], link.suspicion?.reportBeingVerified == nil else { return }
         trace(.verdictChallenged(peer, by: sender))
         var suspicion = link.suspicion ?? Suspicion(incarnation: report.record.incarnation, startedAt: now)
         suspicion.phase = .verifying(deathReport: report)
-        startVerifying(peer, suspicion)
+        startVerifying(suspicion, about: peer)
     }
 
     /// Challenges a member because a different peer responded at the member's address. The challenge says `suspect` rather than `dead`,
@@ -183,10 +220,10 @@ extension GossipMachine {
         guard let link = links[peer], link.suspicion?.successor == nil else { return }
         var suspicion = link.suspicion ?? Suspicion(incarnation: member.record.incarnation, startedAt: now)
         suspicion.successor = successor
-        if case .running = suspicion.phase {
+        if suspicion.isRunning {
             suspicion.phase = .verifying(deathReport: nil)
         }
-        startVerifying(peer, suspicion)
+        startVerifying(suspicion, about: peer)
     }
 
     /// Ends the suspicion because the member responded. The member's status in the table changes only when its refutation arrives.
@@ -200,7 +237,7 @@ extension GossipMachine {
 
     // MARK: Departures
 
-    mutating func declareDead(_ member: Member, _ cause: DeathCause) {
+    mutating func declareDead(_ member: Member, cause: DeathCause) {
         put(Member(member.record, status: .dead, cause: cause, since: now.hlc), over: member)
         enqueueUpdate(member.record.id, withRecord: false, urgently: true)
     }

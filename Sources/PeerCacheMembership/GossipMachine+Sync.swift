@@ -14,13 +14,17 @@ extension GossipMachine {
         var lastProgressAt: Instant
     }
 
+    /// The maximum number of peers from which records are fetched at a time.
     private static let sessionsMax = 2
+    /// A session that makes no progress for this long is abandoned.
     private static let syncTimeout = Duration.seconds(5)
     private static let batchMembersMax = 256
     private static let batchBytesMax = 32_768
+    /// The bytes that a batch allows for each member in addition to its record.
+    private static let batchBytesPerMember = 32
+    /// A table of up to this many members is summarized in full, without first comparing the checksums of ID ranges.
+    private static let smallTableMax = 256
     private static let summaryEntriesMax = 1_024
-    private static let rangeCount = 64
-    static let everyRange = [Bool](repeating: true, count: rangeCount)
     private static let requestedSyncInterval = Duration.milliseconds(200)
 
     var tableDigest: TableDigest { TableDigest(low: digest, high: secondDigest, cutoff: departedCutoff) }
@@ -29,6 +33,10 @@ extension GossipMachine {
 
     mutating func syncWithRandomMember() {
         syncAt = now + random.jittered(configuration.syncEvery)
+        sendDigestToRandomMember()
+    }
+
+    mutating func sendDigestToRandomMember() {
         if let peer = randomMembers(1).first {
             sendDigest(to: peer)
         }
@@ -36,170 +44,154 @@ extension GossipMachine {
 
     /// Starts a rate-limited full sync for `Command.sync`, which the cache issues after a `notOwner` response.
     mutating func requestSync(with peer: PeerID) {
-        guard let link = links[peer] else { return }
-        if let last = link.syncedAt, now - last < Self.requestedSyncInterval {
-            return
-        }
+        guard !isRecent(links[peer]?.syncedAt, within: Self.requestedSyncInterval) else { return }
         sendDigest(to: peer)
     }
 
     mutating func sendDigest(to peer: PeerID) {
-        guard links.change(peer, { $0.syncedAt = now }) != nil else { return }
+        guard links.contains(peer) else { return }
+        links.change(peer) { $0.syncedAt = now }
         sendOrQueue(.digest(tableDigest), to: peer)
     }
 
-    // MARK: Comparing
-
-    func isListed(_ member: Member, _ cutoff: UInt64) -> Bool {
-        member.status.isPresent || member.since >= cutoff
-    }
+    // MARK: Comparing digests
 
     mutating func compare(_ remote: TableDigest, with peer: PeerID, on connection: ConnectionID) {
         if remote.cutoff < departedCutoff {
             // The remote peer has an earlier purge cutoff, so it may still list members that this peer has purged. Reply with the local
             // digest. The remote peer then compares using the later cutoff, so the exchange of digests cannot go on forever.
-            if remote.low == digest, remote.high == secondDigest {
-                return
+            if !remote.hasSameHash(as: tableDigest) {
+                send(.digest(tableDigest), to: peer, on: connection)
             }
-            return send(.digest(tableDigest), to: peer, on: connection)
+            return
         }
-        var low = digest
-        var high = secondDigest
-        if remote.cutoff > departedCutoff {
-            for member in members.values where !isListed(member, remote.cutoff) {
-                low = low &- member.digestPart
-                high = high &- member.secondDigestPart
-            }
+
+        guard !remote.hasSameHash(as: localDigest(cutoff: remote.cutoff)) else { return }
+        if members.count <= Self.smallTableMax {
+            sendSummaries(of: IDRanges.all, cutoff: remote.cutoff, to: peer, on: connection)
+        } else {
+            let sums = rangeSums(cutoff: remote.cutoff)
+            send(.ranges(cutoff: remote.cutoff, sums: sums), to: peer, on: connection)
         }
-        guard low != remote.low || high != remote.high else { return }
-        if members.count <= Self.batchMembersMax {
-            return sendSummaries(Self.everyRange, remote.cutoff, to: peer, on: connection)
-        }
-        send(.ranges(cutoff: remote.cutoff, sums: rangeSums(remote.cutoff)), to: peer, on: connection)
     }
 
-    /// Returns a checksum for each ID range. The ranges are defined by the top bits of the IDs, which are random. O(members).
-    private func rangeSums(_ cutoff: UInt64) -> [UInt64] {
-        var sums = [UInt64](repeating: 0, count: Self.rangeCount)
-        for member in members.values where isListed(member, cutoff) {
-            sums[range(of: member.record.id)] &+= member.digestPart
+    /// Returns the digest that the table would have after purging the members that departed before `cutoff`.
+    private func localDigest(cutoff: UInt64) -> TableDigest {
+        var result = tableDigest
+        guard cutoff > departedCutoff else { return result }
+        result.cutoff = cutoff
+        for member in members.values where !member.isListed(cutoff: cutoff) {
+            result.low &-= member.digestPart
+            result.high &-= member.secondDigestPart
+        }
+        return result
+    }
+
+    // MARK: Comparing ranges
+
+    /// Returns a checksum for each ID range. O(members).
+    private func rangeSums(cutoff: UInt64) -> [UInt64] {
+        var sums = [UInt64](repeating: 0, count: IDRanges.count)
+        for member in members.values where member.isListed(cutoff: cutoff) {
+            let range = IDRanges.index(of: member.record.id)
+            sums[range] &+= member.digestPart
         }
         return sums
     }
 
-    private func range(of id: PeerID) -> Int {
-        Int(truncatingIfNeeded: id.high >> 58)
+    mutating func compare(rangeSums remoteSums: [UInt64], cutoff remoteCutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
+        guard remoteSums.count == IDRanges.count else { return }
+        let cutoff = max(remoteCutoff, departedCutoff)
+        let localSums = rangeSums(cutoff: cutoff)
+        let differingRanges = IDRanges.all.filter { localSums[$0] != remoteSums[$0] }
+        sendSummaries(of: differingRanges, cutoff: cutoff, to: peer, on: connection)
     }
 
-    mutating func compare(_ remote: [UInt64], _ cutoff: UInt64, with peer: PeerID, on connection: ConnectionID) {
-        guard remote.count == Self.rangeCount else { return }
-        let local = rangeSums(max(cutoff, departedCutoff))
-        let differing = local.indices.map { local[$0] != remote[$0] }
-        if differing.contains(true) {
-            sendSummaries(differing, max(cutoff, departedCutoff), to: peer, on: connection)
-        }
-    }
-
-    /// Sends summaries of the ranges that differ. Adjacent ranges share a message, up to `summaryEntriesMax` entries.
-    mutating func sendSummaries(_ differing: [Bool], _ cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
-        var from: PeerID?
-        var entries: [TableSummary.Entry] = []
+    /// Sends summaries of these ID ranges, which must be in ascending order. Adjacent ranges share a message, up to `summaryEntriesMax`
+    /// entries.
+    mutating func sendSummaries(of ranges: [Int], cutoff: UInt64, to peer: PeerID, on connection: ConnectionID) {
         var summaries: [TableSummary] = []
-        func finish(through: PeerID) {
-            if let start = from {
-                summaries.append(TableSummary(from: start, through: through, entries: entries, isComplete: true, cutoff: cutoff))
+        for range in ranges {
+            let next = summary(ofRange: range, cutoff: cutoff)
+            if let last = summaries.indices.last, Self.canExtend(summaries[last], with: next) {
+                summaries[last].entries += next.entries
+                summaries[last].through = next.through
+            } else {
+                summaries.append(next)
             }
-            from = nil
-            entries = []
         }
-        var position = 0
-        for range in 0..<Self.rangeCount {
-            let start = PeerID(high: UInt64(range) << 58, low: 0)
-            let end = PeerID(high: UInt64(range) << 58 | (1 << 58 - 1), low: .max)
-            var rangeEntries: [TableSummary.Entry] = []
-            while position < members.count, members.keys[position] <= end {
-                if isListed(members.values[position], cutoff) {
-                    rangeEntries.append(Self.entry(members.values[position]))
-                }
-                position += 1
-            }
-            guard differing[range] else {
-                finish(through: PeerID(high: start.high &- 1, low: .max))
-                continue
-            }
-            let isFull = from != nil && entries.count + rangeEntries.count > Self.summaryEntriesMax
-            if isFull {
-                finish(through: PeerID(high: start.high &- 1, low: .max))
-            }
-            if from == nil {
-                from = start
-            }
-            entries += rangeEntries
-        }
-        finish(through: PeerID(high: .max, low: .max))
         for summary in summaries {
             send(.summary(summary), to: peer, on: connection)
         }
     }
 
-    private static func entry(_ member: Member) -> TableSummary.Entry {
-        TableSummary.Entry(id: member.record.id, incarnation: member.record.incarnation, status: member.status)
+    private func summary(ofRange range: Int, cutoff: UInt64) -> TableSummary {
+        let firstID = IDRanges.firstID(in: range)
+        let lastID = IDRanges.lastID(in: range)
+        var entries: [TableSummary.Entry] = []
+        for member in tableSlice(from: firstID, through: lastID) where member.isListed(cutoff: cutoff) {
+            entries.append(TableSummary.Entry(member))
+        }
+        return TableSummary(from: firstID, through: lastID, entries: entries, isComplete: true, cutoff: cutoff)
     }
 
-    private static func isNewer(_ one: TableSummary.Entry, than other: TableSummary.Entry) -> Bool {
-        if one.status == .left || other.status == .left {
-            return one.status == .left && other.status != .left
-        }
-        if one.incarnation != other.incarnation {
-            return one.incarnation > other.incarnation
-        }
-        // Treat `suspect` as `alive`. Gossip already spreads suspicions, and comparing them here would make tables differ constantly.
-        let rank = { (status: MemberStatus) in status.isPlaced ? 0 : status == .leaving ? 1 : 2 }
-        return rank(one.status) > rank(other.status)
+    private static func canExtend(_ summary: TableSummary, with next: TableSummary) -> Bool {
+        let isAdjacent = IDRanges.index(of: summary.through) + 1 == IDRanges.index(of: next.from)
+        return isAdjacent && summary.entries.count + next.entries.count <= summaryEntriesMax
     }
 
+    private func tableSlice(from firstID: PeerID, through lastID: PeerID) -> ArraySlice<Member> {
+        let start = members.position(of: firstID)
+        return members.values[start...].prefix { $0.record.id <= lastID }
+    }
+
+    // MARK: Comparing summaries
+
+    /// Fetches the entries that are newer in the remote summary, and offers the remote peer those that are newer in the local table.
     mutating func compare(_ remote: TableSummary, with peer: PeerID, on connection: ConnectionID) {
         guard remote.entries.count <= configuration.membersMax, remote.from <= remote.through else {
-            return trace(.messageTooLarge(from: peer, members: remote.entries.count))
-        }
-        let cutoff = max(remote.cutoff, departedCutoff)
-        var toFetch: [PeerID] = []
-        for entry in remote.entries {
-            if entry.id == me.id {
-                // Fetch this peer's own entry only if it has to be refuted.
-                if entry.status == .dead || entry.incarnation > me.incarnation {
-                    toFetch.append(me.id)
-                }
-            } else if members[entry.id].map({ Self.isNewer(entry, than: Self.entry($0)) }) ?? true {
-                toFetch.append(entry.id)
-            }
-        }
-        fetch(toFetch, from: peer, on: connection)
-        guard remote.isComplete else { return }
-        if configuration.isObserver {
-            return dropUnlisted(remote, cutoff)
-        }
-        // Both lists are sorted by ID, so one pass is enough.
-        var index = members.position(of: remote.from)
-        var next = 0
-        var offered: [TableSummary.Entry] = []
-        while index < members.count, members.keys[index] <= remote.through, offered.count < Self.summaryEntriesMax {
-            let member = members.values[index]
-            let local = Self.entry(member)
-            index += 1
-            while next < remote.entries.count, remote.entries[next].id < local.id {
-                next += 1
-            }
-            let remoteEntry = next < remote.entries.count && remote.entries[next].id == local.id ? remote.entries[next] : nil
-            if isListed(member, cutoff), remoteEntry.map({ Self.isNewer(local, than: $0) }) ?? true {
-                offered.append(local)
-            }
-        }
-        if offered.isEmpty {
+            trace(.messageTooLarge(from: peer, members: remote.entries.count))
             return
         }
+        let neededIDs = remote.entries.filter(needsToFetch).map(\.id)
+        fetch(neededIDs, from: peer, on: connection)
+
+        guard remote.isComplete else { return }
+        let cutoff = max(remote.cutoff, departedCutoff)
+        if configuration.isObserver {
+            dropUnlisted(remote, cutoff: cutoff)
+            return
+        }
+        let offered = localEntries(newerThan: remote, cutoff: cutoff)
+        guard !offered.isEmpty else { return }
         let offer = TableSummary(from: remote.from, through: remote.through, entries: offered, isComplete: false, cutoff: cutoff)
         send(.summary(offer), to: peer, on: connection)
+    }
+
+    private func needsToFetch(_ remote: TableSummary.Entry) -> Bool {
+        if remote.id == me.id {
+            // Fetch this peer's own entry only if it has to be refuted.
+            return remote.status == .dead || remote.incarnation > me.incarnation
+        }
+        guard let local = members[remote.id] else { return true }
+        return remote.supersedes(TableSummary.Entry(local))
+    }
+
+    /// Returns up to `summaryEntriesMax` local entries that are missing or outdated in the summary.
+    private func localEntries(newerThan remote: TableSummary, cutoff: UInt64) -> [TableSummary.Entry] {
+        var newer: [TableSummary.Entry] = []
+        // Both lists are sorted by ID, so one pass is enough.
+        var remoteEntries = remote.entries[...]
+        for member in tableSlice(from: remote.from, through: remote.through) where member.isListed(cutoff: cutoff) {
+            guard newer.count < Self.summaryEntriesMax else { break }
+            let local = TableSummary.Entry(member)
+            remoteEntries = remoteEntries.drop { $0.id < local.id }
+            if let counterpart = remoteEntries.first, counterpart.id == local.id, !local.supersedes(counterpart) {
+                continue
+            }
+            newer.append(local)
+        }
+        return newer
     }
 
     // MARK: Batches
@@ -208,18 +200,19 @@ extension GossipMachine {
         guard !ids.isEmpty else { return }
         dropOldSyncs()
         if let index = syncs.firstIndex(where: { $0.peer == peer }) {
-            let known = syncs[index].remaining.count + syncs[index].requested.count
-            syncs[index].remaining += ids.prefix(max(0, configuration.membersMax - known))
+            let pendingCount = syncs[index].remaining.count + syncs[index].requested.count
+            let room = max(0, configuration.membersMax - pendingCount)
+            syncs[index].remaining += ids.prefix(room)
             if syncs[index].requested.isEmpty {
-                requestNextBatch(index, on: connection)
+                requestNextBatch(ofSession: index, on: connection)
             }
         } else if syncs.count < Self.sessionsMax {
             syncs.append(SyncSession(peer: peer, connection: connection, remaining: ids, lastProgressAt: now))
-            requestNextBatch(syncs.count - 1, on: connection)
+            requestNextBatch(ofSession: syncs.count - 1, on: connection)
         }
     }
 
-    private mutating func requestNextBatch(_ index: Int, on connection: ConnectionID) {
+    private mutating func requestNextBatch(ofSession index: Int, on connection: ConnectionID) {
         let batch = Array(syncs[index].remaining.prefix(Self.batchMembersMax))
         guard !batch.isEmpty else {
             syncs.remove(at: index)
@@ -238,7 +231,7 @@ extension GossipMachine {
         var bytes = 0
         for id in ids.prefix(Self.batchMembersMax) {
             guard let member = members[id] else { continue }
-            bytes += member.record.encodedBytesBound + 32
+            bytes += member.record.encodedBytesBound + Self.batchBytesPerMember
             if bytes > Self.batchBytesMax, !batch.isEmpty {
                 break
             }
@@ -249,11 +242,13 @@ extension GossipMachine {
 
     mutating func mergeSyncBatch(_ remote: [Member], from peer: PeerID, on connection: ConnectionID) {
         guard remote.count <= configuration.membersMax else {
-            return trace(.messageTooLarge(from: peer, members: remote.count))
+            trace(.messageTooLarge(from: peer, members: remote.count))
+            return
         }
         for member in remote {
-            merge(member, .table(peer))
+            merge(member, from: .table(peer))
         }
+
         guard let index = syncs.firstIndex(where: { $0.peer == peer }) else { return }
         let received = Set(remote.map(\.record.id))  // Never iterated, so its order cannot affect determinism.
         let missing = syncs[index].requested.filter { !received.contains($0) }
@@ -262,7 +257,7 @@ extension GossipMachine {
             syncs[index].remaining.insert(contentsOf: missing, at: 0)
         }
         syncs[index].requested = []
-        requestNextBatch(index, on: connection)
+        requestNextBatch(ofSession: index, on: connection)
     }
 
     /// Abandons the syncs on a closed connection, because their responses will never arrive.

@@ -2,39 +2,83 @@ internal import PeerCacheCore
 
 /// Applies changes to the member table, updates the state derived from it, and enforces its size limits.
 extension GossipMachine {
+    /// The table may keep this many departed members for each present one, even if that exceeds `departedMax`.
+    private static let departedPerPresentMember = 4
+    private static let millisecondsPerHour: UInt64 = 3_600_000
+
+    /// Whether the table lists the peer as placed or `leaving`.
+    func isPresent(_ peer: PeerID) -> Bool {
+        members[peer]?.status.isPresent == true
+    }
+
+    /// Returns the peer's entry if the peer is placed or `leaving`.
+    func presentMember(_ peer: PeerID) -> Member? {
+        guard let member = members[peer], member.status.isPresent else { return nil }
+        return member
+    }
+
+    /// Whether the entry describes a peer other than this one that is placed or `leaving`.
+    func isOtherPresentMember(_ member: Member) -> Bool {
+        member.status.isPresent && member.record.id != me.id
+    }
+
     /// Stores another member's entry. All changes to such entries go through this method.
     mutating func put(_ member: Member, over old: Member?) {
-        let id = member.record.id
-        members[id] = member
-        updateCounts(old, -1)
-        updateCounts(member, 1)
-        tableChanged = true
-        if old?.status.isPlaced == true, member.status == .dead {
-            deathCount += 1
-            deaths[id] = deathCount
-        }
-        if old?.status == .dead, member.status.isPlaced {
-            deaths[id] = nil
-        }
-        if old?.status.isPlaced == true, member.status == .leaving || member.status == .left {
-            leftCount += 1
+        store(member, over: old)
+        if let old {
+            countDeparture(of: member, from: old.status)
         }
         endObsoleteSuspicion(of: member)
         if member.status.isPresent, old?.cause == .replaced {
             noteConflict(of: member.record, with: nil)
         }
+        updateReachability(of: member, over: old)
+        updateCrashVote(of: member)
+        notifyReturningMember(member, over: old)
+        emitEvents(member, over: old)
+    }
+
+    /// Writes an entry to the table, and keeps the counts and digests consistent with it.
+    private mutating func store(_ member: Member, over old: Member?) {
+        members[member.record.id] = member
+        if let old {
+            removeFromTotals(old)
+        }
+        addToTotals(member)
+        tableChanged = true
+    }
+
+    /// Tells the isolation detector if a placed member has died or left, or if a dead member has returned.
+    private mutating func countDeparture(of member: Member, from oldStatus: MemberStatus) {
+        switch member.status {
+        case .dead where oldStatus.isPlaced:
+            isolationDetector.recordDeath(of: member.record.id)
+        case .leaving where oldStatus.isPlaced, .left where oldStatus.isPlaced:
+            isolationDetector.recordGracefulDeparture()
+        case .alive where oldStatus == .dead, .suspect where oldStatus == .dead:
+            isolationDetector.forgetDeath(of: member.record.id)
+        default:
+            break
+        }
+    }
+
+    /// Starts or stops contacting a member that has arrived, departed or changed its address.
+    private mutating func updateReachability(of member: Member, over old: Member?) {
+        let id = member.record.id
         if let old, old.status.isPresent == member.status.isPresent {
             if old.record.address != member.record.address {
                 seedsChanged = true
                 dialSoon(id)
             }
-        } else if member.status.isPresent {
-            seedsChanged = true
+            return
+        }
+
+        seedsChanged = true
+        if member.status.isPresent {
             originTags[id.originTag] = id
             addToProbeRound(id)
             startLink(to: id)
         } else {
-            seedsChanged = true
             if originTags[id.originTag] == id {
                 originTags[id.originTag] = nil
             }
@@ -43,9 +87,6 @@ extension GossipMachine {
                 retrySoon()
             }
         }
-        updateCrashVote(of: member)
-        notifyReturningMember(on: member, over: old)
-        emitEvents(member, over: old)
     }
 
     private mutating func endObsoleteSuspicion(of member: Member) {
@@ -63,33 +104,43 @@ extension GossipMachine {
     /// Tells a member that has returned from `dead` that it was declared dead, because the member may not know. For example, a paused
     /// process may wake up and refute an old suspicion. That refutation also overrides the death report, which the process never saw. This
     /// peer sends the report now, and repeats it on every new connection until the member raises its incarnation again.
-    private mutating func notifyReturningMember(on member: Member, over old: Member?) {
+    private mutating func notifyReturningMember(_ member: Member, over old: Member?) {
         let id = member.record.id
         guard member.status.isPresent, let old, old.record.incarnation < member.record.incarnation else { return }
         let report = old.status == .dead ? MemberUpdate(old, withRecord: false) : nil
         links.change(id) { $0.deathReport = report }
         guard let report, let link = links[id], let connection = preferredConnection(link) else { return }
-        send(.updates(placement: digest, [report]), to: id, on: connection)
+        sendUpdate(report, to: id, on: connection)
     }
 
-    /// Adds the member to the counts and digests if `change` is 1, or removes it if `change` is -1.
-    private mutating func updateCounts(_ member: Member?, _ change: Int) {
-        guard let member else { return }
-        if member.status.isPlaced {
+    /// Includes the member in the counts and digests.
+    private mutating func addToTotals(_ member: Member) {
+        changeCounts(of: member.status, by: 1)
+        digest &+= member.digestPart
+        secondDigest &+= member.secondDigestPart
+    }
+
+    private mutating func removeFromTotals(_ member: Member) {
+        changeCounts(of: member.status, by: -1)
+        digest &-= member.digestPart
+        secondDigest &-= member.secondDigestPart
+    }
+
+    private mutating func changeCounts(of status: MemberStatus, by change: Int) {
+        if status.isPlaced {
             placedCount += change
         }
-        if member.status == .suspect {
+        if status == .suspect {
             suspectCount += change
         }
-        if !member.status.isPresent {
+        if !status.isPresent {
             departedCount += change
         }
-        digest = change > 0 ? digest &+ member.digestPart : digest &- member.digestPart
-        secondDigest = change > 0 ? secondDigest &+ member.secondDigestPart : secondDigest &- member.secondDigestPart
     }
 
     private mutating func emitEvents(_ member: Member, over old: Member?) {
-        guard member.status.isPresent || old?.status.isPresent == true else { return }  // Changes to departed members produce no events.
+        // Changes to departed members produce no events.
+        guard member.status.isPresent || old?.status.isPresent == true else { return }
         let id = member.record.id
         switch old?.status {
         case nil:
@@ -101,6 +152,7 @@ extension GossipMachine {
                 emit(.updated(member.record))
             }
         }
+
         guard old?.status != member.status else { return }
         switch member.status {
         case .alive:
@@ -122,30 +174,28 @@ extension GossipMachine {
         if configuration.isObserver {
             return
         }
-        let old = members[me.id]
-        let member = Member(me, status: status, since: status == .left ? now.hlc : 0)
-        members[me.id] = member
-        updateCounts(old, -1)
-        updateCounts(member, 1)
-        tableChanged = true
+        let since = status == .left ? now.hlc : 0
+        store(Member(me, status: status, since: since), over: members[me.id])
         enqueueUpdate(me.id, withRecord: withRecord, urgently: true)
     }
 
     /// Purges departed members if there are too many, and emits `placementChanged` if the digest changed. Called after each input.
     mutating func commitTableChanges() {
-        if seedsChanged, seedsAt == nil, stage == .joined, !seeds.isEmpty {
-            seedsAt = now + (seeds.count <= 64 ? Duration.milliseconds(50) : .milliseconds(500))
+        if seedsChanged {
+            scheduleSeedRefresh()
+            seedsChanged = false
         }
-        seedsChanged = false
         guard tableChanged else { return }
+
         version += 1
-        let limit = max(configuration.departedMax, 4 * presentCount)
+        let limit = max(configuration.departedMax, Self.departedPerPresentMember * presentCount)
         if departedCount > limit {
             for member in departed().prefix(departedCount - limit) {
                 purge(member)
             }
         }
         tableChanged = false
+
         if digest != announcedDigest {
             announcedDigest = digest
             emit(.placementChanged(digest: digest))
@@ -154,8 +204,12 @@ extension GossipMachine {
 
     /// Returns the `dead` and `left` members, oldest departure first.
     func departed() -> [Member] {
-        members.values.filter { !$0.status.isPresent && $0.record.id != me.id }
-            .sorted { ($0.since, $0.record.id) < ($1.since, $1.record.id) }
+        let departed = members.values.filter(isOtherDepartedMember)
+        return departed.sorted { left, right in (left.since, left.record.id) < (right.since, right.record.id) }
+    }
+
+    private func isOtherDepartedMember(_ member: Member) -> Bool {
+        !member.status.isPresent && member.record.id != me.id
     }
 
     /// Returns the member that departed first. This avoids the sort in ``departed()``, because it runs on every join if the table is full.
@@ -163,21 +217,28 @@ extension GossipMachine {
         if departedCount == 0 {
             return nil
         }
-        let departed = members.keys.indices.lazy.filter { !members.values[$0].status.isPresent && members.keys[$0] != me.id }
-        return departed.min { members.values[$0].since < members.values[$1].since }.map { members.values[$0] }
+        // Compare by index, so that only the result is copied.
+        let entries = members.values
+        let indices = entries.indices.lazy.filter { isOtherDepartedMember(entries[$0]) }
+        guard let oldest = indices.min(by: { entries[$0].since < entries[$1].since }) else { return nil }
+        return entries[oldest]
     }
 
     /// Purges a departed member because it is old or space is short. Advances `departedCutoff`, so that gossip cannot add the member back.
     mutating func purge(_ member: Member) {
-        departedCutoff = max(departedCutoff, member.since == .max ? .max : member.since + 1)
+        let justAfterDeparture = member.since == .max ? UInt64.max : member.since + 1
+        departedCutoff = max(departedCutoff, justAfterDeparture)
         drop(member)
     }
 
+    /// Removes a member from the table without advancing `departedCutoff`.
     mutating func drop(_ member: Member) {
         let id = member.record.id
-        updateCounts(members[id], -1)
+        if let stored = members[id] {
+            removeFromTotals(stored)
+        }
         members[id] = nil
-        deaths[id] = nil
+        isolationDetector.forgetDeath(of: id)
         crashVoteCooldowns[id] = nil
         queue.remove(id)
         tableChanged = true
@@ -185,8 +246,9 @@ extension GossipMachine {
 
     /// Purges old departed members. The cutoff advances in whole hours, so that peers purge the same members despite slight clock skew.
     mutating func advanceCutoff() {
-        let hours = now.clusterMilliseconds / 3_600_000
-        let cutoff = HybridLogicalClock.reading(atMilliseconds: (hours - min(hours, configuration.departedHours)) * 3_600_000)
+        let currentHour = now.clusterMilliseconds / Self.millisecondsPerHour
+        let cutoffHour = currentHour - min(currentHour, configuration.departedHours)
+        let cutoff = HybridLogicalClock.reading(atMilliseconds: cutoffHour * Self.millisecondsPerHour)
         guard cutoff > departedCutoff else { return }
         departedCutoff = cutoff
         for member in departed() where member.since < cutoff {

@@ -1,31 +1,45 @@
 internal import PeerCacheCore
 
+/// Runs the timers and the periodic maintenance, and adjusts timeouts when this peer is unhealthy or was paused.
 extension GossipMachine {
     /// The maximum number of timers to run in one pass. It is enough for `membersMax` members. Any others run on the next `Input.tick`.
     private static let timersPerPass = 100_000
-    private static let historyEvery = Duration.seconds(10)
-    private static let historyMax = 7
+    private static let idleCheckInterval = Duration.seconds(10)
+    private static let healthScoreMax = 7
+    /// After a longer pause, this peer may have missed updates, so it starts a full sync.
+    private static let shortPauseMax = Duration.seconds(2)
+    /// The time that this peer takes to catch up after a pause, before it judges other members again.
+    private static let pauseRecoveryTime = Duration.seconds(1)
 
     func earliestDeadline() -> Instant? {
-        var earliest = Int64.max
-        for time in [probeAt, probeStepAt, gossipAt, flushAt, secondFlushAt] {
-            if let time {
-                earliest = min(earliest, time.nanoseconds)
+        var earliest = timers.earliest ?? .max
+        func include(_ deadline: Instant?) {
+            if let deadline {
+                earliest = min(earliest, deadline.nanoseconds)
             }
         }
-        for time in [resolveAt, retryAt, syncAt, seedsAt] {
-            if let time {
-                earliest = min(earliest, time.nanoseconds)
-            }
-        }
-        if let time = timers.earliest {
-            earliest = min(earliest, time)
-        }
+        include(probeAt)
+        include(probeStepAt)
+        include(gossipAt)
+        include(flushAt)
+        include(secondFlushAt)
+        include(resolveAt)
+        include(retryAt)
+        include(syncAt)
+        include(seedsAt)
         return earliest == .max ? nil : Instant(nanoseconds: earliest)
     }
 
-    private func isDue(_ time: Instant?) -> Bool {
-        time.map { $0 <= now } ?? false
+    /// Whether a task is scheduled and its deadline has been reached.
+    func isDue(_ deadline: Instant?) -> Bool {
+        guard let deadline else { return false }
+        return deadline <= now
+    }
+
+    /// Whether an event happened less than `interval` ago. A `time` of `nil` means that the event has never happened.
+    func isRecent(_ time: Instant?, within interval: Duration) -> Bool {
+        guard let time else { return false }
+        return now - time < interval
     }
 
     /// Runs all timers that are due. Called for every input, not only for `Input.tick`.
@@ -45,8 +59,8 @@ extension GossipMachine {
             dialSeeds()
         }
         for _ in 0..<Self.timersPerPass {
-            guard let task = timers.popDue(at: now.nanoseconds) else { break }
-            run(task)
+            guard let action = timers.popDue(at: now.nanoseconds) else { break }
+            run(action)
         }
         if isDue(probeStepAt) {
             stepProbe()
@@ -56,31 +70,38 @@ extension GossipMachine {
         }
     }
 
-    private mutating func run(_ task: TimerAction) {
-        switch task {
+    private mutating func run(_ action: TimerAction) {
+        switch action {
         case .suspicion(let peer, let generation):
-            suspicionTimedOut(peer, generation)
+            suspicionTimedOut(peer, generation: generation)
         case .periodicChallenge(let peer, let generation):
-            sendPeriodicChallenge(peer, generation)
+            sendPeriodicChallenge(peer, generation: generation)
         case .finalChallenge(let peer, let generation):
-            sendFinalChallenge(peer, generation)
+            sendFinalChallenge(peer, generation: generation)
         case .dial(let peer):
             dialIsDue(peer)
         case .dialOverdue(let id):
-            dialFailed(id, .timedOut)  // An unreported dial must not count against `dialsMax` forever.
+            // An unreported dial must not count against `dialsMax` forever.
+            handleFailedDial(id, outcome: .timedOut)
         case .relayNack(let sequence):
-            sendNack(sequence)
+            if let relay = relays[sequence] {
+                sendNack(for: relay)
+            }
         case .relayExpiry(let sequence):
             relays[sequence] = nil
         case .crashVoteDial(let peer, let generation):
-            dialForCrashVote(peer, generation)
+            dialForCrashVote(peer, generation: generation)
         case .crashVoteExpiry(let peer, let generation):
-            expireCrashVote(peer, generation)
+            expireCrashVote(peer, generation: generation)
         }
     }
 
-    mutating func schedule(_ duration: Duration, _ task: TimerAction) {
-        timers.add(task, at: (now + duration).nanoseconds)
+    mutating func schedule(_ action: TimerAction, after delay: Duration) {
+        schedule(action, at: now + delay)
+    }
+
+    mutating func schedule(_ action: TimerAction, at deadline: Instant) {
+        timers.add(action, at: deadline.nanoseconds)
     }
 
     mutating func nextGeneration() -> UInt64 {
@@ -88,13 +109,15 @@ extension GossipMachine {
         return generation
     }
 
+    // MARK: Local health
+
     /// Lengthens a timeout when this peer is unhealthy, so that an overloaded peer does not suspect healthy members.
     func scaled(_ duration: Duration) -> Duration {
         duration * (1 + healthScore)
     }
 
     mutating func changeHealth(by change: Int) {
-        healthScore = max(0, min(7, healthScore + change))
+        healthScore = max(0, min(Self.healthScoreMax, healthScore + change))
     }
 
     /// Extends all timeouts after this process was paused or overloaded. Otherwise, this peer would blame other members for its own delay.
@@ -102,6 +125,17 @@ extension GossipMachine {
         trace(.stoodStill(lateness))
         changeHealth(by: 1)
         timers.delayAll(by: lateness.nanosecondsSaturating)
+        delayProbe(by: lateness)
+        delayLinks(by: lateness)
+        delayCrashVotes(by: lateness)
+        votingResumesAt = now + Self.pauseRecoveryTime
+
+        guard lateness > Self.shortPauseMax else { return }
+        suspicionsResumeAt = now + Self.pauseRecoveryTime
+        sendDigestToRandomMember()
+    }
+
+    private mutating func delayProbe(by lateness: Duration) {
         probeAt = probeAt.map { $0 + lateness }
         probeStepAt = probeStepAt.map { $0 + lateness }
         if var current = probe {
@@ -109,22 +143,24 @@ extension GossipMachine {
             current.endsAt = current.endsAt + lateness
             probe = current
         }
-        links.updateAll { _, link in
-            link.lastReceivedAt = min(now, link.lastReceivedAt + lateness)
-            for index in link.open.indices {
-                link.open[index].lastReceivedAt = min(now, link.open[index].lastReceivedAt + lateness)
-                link.open[index].unansweredPingAt = link.open[index].unansweredPingAt.map { min(now, $0 + lateness) }
-            }
-            if let started = link.suspicion?.startedAt {
-                link.suspicion?.startedAt = started + lateness
-            }
+    }
+
+    /// Moves the links' timestamps forward, so that the pause does not count as silence of the other members.
+    private mutating func delayLinks(by lateness: Duration) {
+        let now = now
+        func delayed(_ time: Instant) -> Instant {
+            min(now, time + lateness)
         }
-        delayCrashVotes(by: lateness)
-        votingResumesAt = now + .seconds(1)
-        guard lateness > .seconds(2) else { return }
-        suspicionsResumeAt = now + .seconds(1)
-        if let peer = randomMembers(1).first {
-            sendDigest(to: peer)
+        links.updateAll { _, link in
+            link.lastReceivedAt = delayed(link.lastReceivedAt)
+            for index in link.open.indices {
+                let connection = link.open[index]
+                link.open[index].lastReceivedAt = delayed(connection.lastReceivedAt)
+                link.open[index].unansweredPingAt = connection.unansweredPingAt.map(delayed)
+            }
+            if let startedAt = link.suspicion?.startedAt {
+                link.suspicion?.startedAt = startedAt + lateness
+            }
         }
     }
 
@@ -132,12 +168,13 @@ extension GossipMachine {
 
     mutating func runMaintenance() {
         if configuration.isObserver {
-            return dropOldSyncs()
+            dropOldSyncs()
+            return
         }
         advanceCutoff()
         refreshWatched()
-        if idleCheckAt.map({ $0 <= now }) ?? true {
-            idleCheckAt = now + Self.historyEvery
+        if idleCheckAt == nil || isDue(idleCheckAt) {
+            idleCheckAt = now + Self.idleCheckInterval
             closeIdle()
         }
         dropOldSyncs()
@@ -145,46 +182,15 @@ extension GossipMachine {
         crashVoteCooldowns.removeAll { _, until in until <= now }
     }
 
-    /// Emits `isolated` if this peer may be cut off from the cluster, which means that it has lost more than half of the members in the
-    /// last minute. A member is lost if it is suspect or dead, unless a new process (possibly this peer) has taken over its address.
-    /// No event is emitted if at least as many members remain as were lost. New members count as remaining, and so do members that left
-    /// gracefully.
+    /// Emits `isolated` if this peer has just become cut off from the cluster.
     private mutating func detectIsolation() {
         // A leaving peer is no longer part of `placedCount`.
-        let others = placedCount - (stage == .leaving ? 0 : 1)
-        if historyAt.map({ $0 <= now }) ?? true {
-            historyAt = now + Self.historyEvery
-            if placedHistory.count >= Self.historyMax {
-                placedHistory.removeFirst()
-            }
-            placedHistory.append(MemberCountSample(others: others, deaths: deathCount, left: leftCount))
-            let oldest = placedHistory[0].deaths
-            deaths.removeAll { _, number in number <= oldest }
-        }
-        guard let peak = placedHistory.max(by: { $0.others < $1.others }) else { return }
-        let alive = others - suspectCount + leftCount - peak.left
-        func isMajority(_ lost: Int) -> Bool {
-            2 * lost > peak.others && alive < lost
-        }
-        var isIsolatedNow = isMajority(suspectCount + deaths.values.count { $0 > peak.deaths })
-        if isIsolatedNow {
-            isIsolatedNow = isMajority(
-                members.values.withoutSuccessor.count { member in
-                    member.status == .suspect || deaths[member.record.id].map { $0 > peak.deaths } ?? false
-                }
-            )
-        }
-        if isIsolatedNow, !isIsolated {
+        let otherCount = stage == .leaving ? placedCount : placedCount - 1
+        let wasIsolated = isolationDetector.isIsolated
+        isolationDetector.update(members: members.values, otherCount: otherCount, suspectCount: suspectCount, now: now)
+        if isolationDetector.isIsolated, !wasIsolated {
             emit(.isolated)
         }
-        isIsolated = isIsolatedNow
     }
 
-    /// A periodic sample of the member counts, used to detect isolation.
-    struct MemberCountSample: Sendable {
-        /// The number of alive or suspect members, excluding this peer.
-        var others: Int
-        var deaths: Int
-        var left: Int
-    }
 }

@@ -1,5 +1,6 @@
 internal import PeerCacheCore
 
+/// Applies `WatchSets` to the member table, and decides which members this peer stays connected to.
 extension GossipMachine {
     private var placedRecords: [MemberRecord] { members.values.compactMap { $0.status.isPlaced ? $0.record : nil } }
 
@@ -11,17 +12,25 @@ extension GossipMachine {
         if index == records.count || records[index].id != peer {
             records.insert(subject.record, at: index)
         }
-        return WatchSets.watchers(of: index, among: records, count: configuration.watchers).map { records[$0].id }
+        let indices = WatchSets.watchers(of: index, among: records, count: configuration.watchers)
+        return indices.map { records[$0].id }
     }
 
     /// Returns the members that this peer watches. Only the `window` members before this peer in ID order are candidates. O(members).
     func watchedByMe() -> [PeerID] {
         let records = placedRecords
-        guard let ownIndex = records.firstIndex(where: { $0.id >= me.id }), records[ownIndex].id == me.id else { return [] }
-        return (1..<min(WatchSets.window + 1, records.count))
-            .map { step in (ownIndex - step + records.count) % records.count }
-            .filter { WatchSets.watchers(of: $0, among: records, count: configuration.watchers).contains(ownIndex) }
-            .map { records[$0].id }
+        guard let ownIndex = records.firstIndex(where: { $0.id == me.id }) else { return [] }
+
+        let candidateCount = min(WatchSets.window, records.count - 1)
+        var subjects: [PeerID] = []
+        for distance in stride(from: 1, through: candidateCount, by: 1) {
+            let index = (ownIndex - distance + records.count) % records.count
+            let watchers = WatchSets.watchers(of: index, among: records, count: configuration.watchers)
+            if watchers.contains(ownIndex) {
+                subjects.append(records[index].id)
+            }
+        }
+        return subjects
     }
 
     /// Whether to stay connected to the member even when there is nothing to send.

@@ -17,6 +17,8 @@ package struct GossipMachine: Sendable {
     var random: SplitMix64
     var stage = Stage.idle
 
+    // MARK: Member table
+
     /// This peer's own record, which is sent in handshakes. Its incarnation increases on a refutation, on leaving, and on every change.
     package internal(set) var me: MemberRecord
     /// The highest incarnation in any report that this peer has received of its own death.
@@ -28,31 +30,32 @@ package struct GossipMachine: Sendable {
     var suspectCount = 0
     var departedCount = 0
     var presentCount: Int { members.count - departedCount }
-    /// The total number of members that were declared dead while they were placed.
-    var deathCount = 0
-    /// The members that died in the last minute and have not returned. Each maps to the value of `deathCount` at its death.
-    var deaths = SortedMap<PeerID, Int>()
-    /// The total number of placed members that left gracefully.
-    var leftCount = 0
     /// The IDs of the present members, keyed by origin tag (the low 32 bits of an ID). No two present members may share an origin tag.
     var originTags = SortedMap<UInt32, PeerID>()
+    /// See ``MembershipView/version``.
     var version: UInt64 = 1
-    /// The two checksums of the table (``MembershipView/digest``), which are updated incrementally.
+    /// The table's checksum (``MembershipView/digest``), which is updated incrementally.
     var digest: UInt64 = 0
+    /// An independent checksum, which only full syncs compare.
     var secondDigest: UInt64 = 0
+    /// The digest in the latest `placementChanged` event.
     var announcedDigest: UInt64 = 0
     /// Members that departed before this hybrid logical clock (HLC) reading are purged from the table and are not added again.
     var departedCutoff: UInt64 = 0
+
+    // MARK: Connections
 
     var links = SortedMap<PeerID, Link>()
     /// The peer at the other end of each open connection.
     var connections = SortedMap<ConnectionID, PeerID>()
     /// The connections that this peer closed recently, oldest first.
-    var recentlyClosed: [(id: ConnectionID, peer: PeerID)] = []
+    var recentlyClosed: [ClosedConnection] = []
     var dials = SortedMap<ConnectionID, Dial>()
     var lastDialID: ConnectionID = 0
     /// A FIFO queue of the members that are waiting to be dialled because `dialsMax` dials are in flight.
     var dialQueue: [PeerID] = []
+
+    // MARK: Probes
 
     /// The order in which members are probed in the current round.
     var probeRound: [PeerID] = []
@@ -60,21 +63,28 @@ package struct GossipMachine: Sendable {
     /// The members that this peer watches for crashes. This and `watchingMe` are only set in clusters larger than `fullMeshMax`.
     var watched: [PeerID] = []
     var watchingMe: [PeerID] = []
+    /// The table version from which `watched` and `watchingMe` were computed.
     var watchedVersion: UInt64 = 0
     var probe: Probe?
+    /// The indirect probes in progress, keyed by the sequence number of this peer's ping to the target.
     var relays = SortedMap<UInt64, Relay>()
+    /// The last sequence number that was used for a ping.
     var sequence: UInt64 = 0
     /// The local health score, from 0 (healthy) to 7.
     package internal(set) var healthScore = 0
     /// The lower quartile of the round-trip times, in nanoseconds. Unlike a mean, it is not skewed by packet loss.
     var roundTrip: Int64 = 0
 
+    // MARK: Dissemination
+
     var queue = BroadcastQueue()
-    var flushTokens = 10
-    var flushTokensAt = Instant.zero
-    var lastFlushAt: Instant?
+    var flushLimiter = FlushLimiter()
+    /// The receivers of the latest flush, which the second flush skips.
     var lastFlushedTo: [PeerID] = []
-    var isUrgent = false
+    /// Whether an urgent update has been queued since the latest flush.
+    var hasUrgentUpdate = false
+
+    // MARK: Discovery
 
     var seeds = SortedMap<PeerAddress, Seed>()
     var foreignAddresses = SortedMap<PeerAddress, ForeignAddress>()
@@ -86,12 +96,37 @@ package struct GossipMachine: Sendable {
     /// When discovery first responded, even with "no such name". If no lookup has succeeded yet, any other failure resets this to `nil`.
     var discoveryRespondedAt: Instant?
     var joinedAt = Instant.zero
+    var firstContactAt: Instant?
+    /// When this peer last dialled a process that may have the same origin tag.
+    var duplicateCheckedAt: Instant?
+    /// When each rate-limited warning was last emitted.
+    var warnings = SortedMap<Warning, Instant>()
+
+    // MARK: Full syncs
+
+    var syncs: [SyncSession] = []
     /// When each member first went missing from the received table summaries. Only observers use this.
     var unlisted = SortedMap<PeerID, Instant>()
-    var syncs: [SyncSession] = []
+    var lastMessageAt: Instant?
+    /// The time at which other peers' placement digests started to differ from the local digest. Reset to `nil` when a digest matches.
+    var placementDiffersSince: Instant?
+
+    // MARK: Failure detection
+
     var crashVotes = SortedMap<PeerID, CrashVote>()
+    /// The members that a recent crash vote found alive, each with the time from which a new vote may be opened.
     var crashVoteCooldowns = SortedMap<PeerID, Instant>()
-    var warnings = SortedMap<Warning, Instant>()
+    /// No suspicion can time out before this time. It is set after this process was paused, because updates may have been missed.
+    var suspicionsResumeAt = Instant.zero
+    /// This peer casts no crash vote before this time. It is set after this process was paused.
+    var votingResumesAt = Instant.zero
+    var isolationDetector = IsolationDetector()
+    /// The time from which members that have been dead for longer than `retryFastFor` may be retried again.
+    var slowRetryAt = Instant.zero
+    /// The number of times that the timer for retrying dead members has fired.
+    var retryCount: UInt64 = 0
+
+    // MARK: Timers
 
     // The deadlines of the recurring tasks. `nil` means that the task is not scheduled.
     var probeAt: Instant?
@@ -103,33 +138,28 @@ package struct GossipMachine: Sendable {
     var retryAt: Instant?
     var syncAt: Instant?
     var seedsAt: Instant?
-    var timers = TimerQueue<TimerAction>()
-    var generation: UInt64 = 0
-    var slowRetryAt = Instant.zero
-    var retries: UInt64 = 0
-    /// No suspicion can time out before this time. It is set after this process was paused, because updates may have been missed.
-    var suspicionsResumeAt = Instant.zero
-    var votingResumesAt = Instant.zero
-    var firstContactAt: Instant?
-    var isIsolated = false
-    var placedHistory: [MemberCountSample] = []
-    var historyAt: Instant?
-    var lastMessageAt: Instant?
-    var idleCheckAt: Instant?
-    /// The time at which other peers' placement digests started to differ from the local digest. Reset to `nil` when a digest matches.
-    var placementDiffersSince: Instant?
 
-    // The state of the input being handled: its time, its effects, and the work to do before `handle` returns.
+    /// The time from which periodic maintenance looks for idle connections again.
+    var idleCheckAt: Instant?
+    var timers = TimerQueue<TimerAction>()
+    /// The last generation number that was given to a suspicion or a crash vote.
+    var generation: UInt64 = 0
+    /// When the transport's single timer should deliver the next ``Input/tick``. `nil` before the first input and after stopping.
+    package private(set) var nextDeadline: Instant?
+
+    // MARK: The current input
+
     var now = Instant.zero
     var effects: [Effect] = []
+    /// Whether `commitTableChanges` has a change to the table to commit.
     var tableChanged = false
+    /// Whether the discovered addresses have to be matched to the members again.
     var seedsChanged = false
 
-    /// When this peer last dialled a process that may have the same origin tag.
-    var duplicateCheckedAt: Instant?
-
-    static let ownAddressesMax = 64
+    /// A pass can create more work that is due at once, such as a dial for a message that it sent. Two or three passes normally suffice.
     private static let passesPerInput = 8
+    /// The bit that is set in the ID of an accepted connection.
+    private static let inboundBit: ConnectionID = 1 << 63
 
     /// - Parameters:
     ///   - me: This peer's record. Its ID must be newly generated, and its incarnation must be at least 1.
@@ -154,41 +184,45 @@ package struct GossipMachine: Sendable {
         secondDigest = member.secondDigestPart
     }
 
-    /// When the transport's single timer should deliver the next ``Input/tick``. `nil` before the first input and after stopping.
-    package private(set) var nextDeadline: Instant?
-
     /// Handles one input and appends the effects for the transport to execute. `now` may be slightly earlier than in the previous call. A
     /// ping without updates takes O(log members) and does not allocate. A change to the table takes O(members).
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
-        swap(&self.effects, &effects)
-        defer { swap(&self.effects, &effects) }
         if stage == .stopped {
             // Close any connection that completes its handshake after the machine has stopped.
             if case .connection(let id, .established) = input {
-                self.effects.append(.close(id, .leaving))
+                effects.append(.close(id, .leaving))
             }
             return
         }
+
+        // Borrow the caller's array while the input is handled, so that its capacity is reused.
+        swap(&self.effects, &effects)
         beginInput(at: now)
+        dispatch(input)
+        finishInput()
+        swap(&self.effects, &effects)
+    }
+
+    private mutating func dispatch(_ input: Input) {
         switch input {
         case .message(let message, let peer, let connection):
             receive(message, from: peer, on: connection)
         case .connection(let id, .established(let record)):
-            handleEstablished(id, record)
+            handleEstablished(id, with: record)
         case .connection(let id, let outcome):
             if dials.contains(id) {
-                dialFailed(id, outcome)
+                handleFailedDial(id, outcome: outcome)
             } else {
-                handleClosed(id, outcome)
+                handleClosed(id, outcome: outcome)
             }
         case .observer(let observer, let message, let connection):
             answer(message, of: observer, on: connection)
         case .clockSkew(let address):
-            handleForeignAddress(at: address, .clock)
+            handleForeignAddress(at: address, reason: .clock)
         case .outdatedPeer(let address):
-            handleForeignAddress(at: address, .outdated)
+            handleForeignAddress(at: address, reason: .outdated)
         case .discovered(let addresses, let failed):
-            discovered(addresses, failed: failed)
+            handleDiscoveryResult(addresses, failed: failed)
         case .nameUnknown:
             handleUnknownHostNames()
         case .command(let command):
@@ -196,12 +230,12 @@ package struct GossipMachine: Sendable {
         case .tick:
             break
         }
-        finishInput()
     }
 
     private mutating func beginInput(at time: Instant) {
         now = Instant(nanoseconds: max(time.nanoseconds, now.nanoseconds), hlc: max(time.hlc, now.hlc))
-        if probeAt == nil {
+        let isFirstInput = probeAt == nil
+        if isFirstInput {
             probeAt = now + random.duration(upTo: configuration.period)
             syncAt = now + random.jittered(configuration.syncEvery)
         }
@@ -211,7 +245,6 @@ package struct GossipMachine: Sendable {
     }
 
     private mutating func finishInput() {
-        // A pass can create more work that is due at once, such as a dial for a message that it sent. Two or three passes suffice.
         for _ in 0..<Self.passesPerInput {
             runTimers()
             if stage == .stopped {
@@ -232,16 +265,17 @@ package struct GossipMachine: Sendable {
 
     /// Whether no updates, syncs, suspicions or crash votes are pending. Used by tests.
     package var isQuiescent: Bool {
-        queue.isEmpty && crashVotes.isEmpty && syncs.isEmpty && links.values.allSatisfy { $0.suspicion == nil }
+        guard queue.isEmpty, crashVotes.isEmpty, syncs.isEmpty else { return false }
+        return links.values.allSatisfy { $0.suspicion == nil }
     }
 
     /// Converts the transport's number for an accepted connection into an ID by setting the top bit. `number` must be below 2^63.
     package static func inbound(_ number: UInt64) -> ConnectionID {
-        number | 1 << 63
+        number | inboundBit
     }
 
     package static func isInbound(_ connection: ConnectionID) -> Bool {
-        connection >> 63 == 1
+        (connection & inboundBit) != 0
     }
 
     mutating func emit(_ event: MembershipEvent) {

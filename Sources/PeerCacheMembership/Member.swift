@@ -31,6 +31,19 @@ package enum MemberStatus: UInt8, Sendable, Hashable {
 
     /// Whether the member's process is believed to be running, so that peers keep connections to it.
     package var isPresent: Bool { self != .left && self != .dead }
+
+    /// The status as digests and full syncs see it: 0 if placed, 1 if leaving, and 2 if departed. `suspect` counts as `alive`, because
+    /// gossip already spreads suspicions, and comparing them would make tables differ constantly. The values are part of the digest.
+    var syncRank: UInt64 {
+        switch self {
+        case .alive, .suspect:
+            0
+        case .leaving:
+            1
+        case .left, .dead:
+            2
+        }
+    }
 }
 
 /// Why a member was declared dead.
@@ -50,7 +63,10 @@ extension Collection<Member> {
         for member in self where member.status == .alive {
             liveMemberByAddress[member.record.address] = member.record.id
         }
-        return filter { member in liveMemberByAddress[member.record.address].map { $0 == member.record.id } ?? true }
+        return filter { member in
+            guard let liveMember = liveMemberByAddress[member.record.address] else { return true }
+            return liveMember == member.record.id
+        }
     }
 }
 
@@ -72,6 +88,14 @@ extension Member {
         }
     }
 
+    /// The HLC reading at which the member left, or 0 if it has not left.
+    private var leftAt: UInt64 { status == .left ? since : 0 }
+
+    /// Whether a table that has purged the members that departed before `cutoff` still lists this member.
+    func isListed(cutoff: UInt64) -> Bool {
+        status.isPresent || since >= cutoff
+    }
+
     /// Merges two entries for the same member. `left` always wins. Otherwise the higher incarnation wins, and then the higher `rank`.
     /// Merging is commutative and idempotent, so tables converge regardless of message order.
     ///
@@ -80,8 +104,7 @@ extension Member {
     func merged(with other: Member) -> Member {
         let newer = other.record.incarnation > record.incarnation ? other : self
         if status == .left || other.status == .left {
-            let since = max(status == .left ? since : 0, other.status == .left ? other.since : 0)
-            return Member(newer.record, status: .left, since: since)
+            return Member(newer.record, status: .left, since: max(leftAt, other.leftAt))
         }
         if record.incarnation != other.record.incarnation {
             return newer

@@ -2,6 +2,11 @@ package import PeerCacheCore
 
 /// A peer's description of itself, which is spread by handshakes and gossip. Only the peer itself issues new incarnations.
 package struct MemberRecord: Hashable, Sendable {
+    /// The protocol version of this build.
+    package static let currentVersion: UInt16 = 4
+    /// The protocol version of commit 2917800d. Connections to peers with a lower ``versionHigh`` are refused.
+    package static let oldestSupportedVersion: UInt16 = 4
+
     package var id: PeerID
     /// A counter that starts at 1. Only the peer itself increments it, when it changes its record or refutes a suspicion or death report.
     package var incarnation: UInt32 = 1
@@ -17,13 +22,10 @@ package struct MemberRecord: Hashable, Sendable {
     package var weight: UInt16 = 1
     /// Application-defined data. At most 512 bytes.
     package var metadata: [UInt8] = []
-    /// The range of protocol versions that the peer announces. Only the upper bound decides whether other peers accept it.
+    /// The lowest protocol version that the peer announces.
     package var versionLow: UInt16 = 1
+    /// The highest protocol version that the peer announces. Only this bound decides whether other peers accept the peer.
     package var versionHigh = currentVersion
-    /// The protocol version of this build.
-    package static let currentVersion: UInt16 = 4
-    /// The protocol version of commit 2917800d. Connections to peers with a lower ``versionHigh`` are refused.
-    package static let oldestSupportedVersion: UInt16 = 4
     /// The hybrid logical clock (HLC) reading at which the peer last changed this record's contents. Refuting a suspicion does not change
     /// the reading, so two records with the same `hlc` can differ only in their incarnation.
     package var hlc: UInt64 = 0
@@ -35,7 +37,6 @@ package struct MemberRecord: Hashable, Sendable {
         self.address = address
     }
 }
-
 
 extension MemberRecord {
     /// Whether the records differ at most in incarnation and timestamp. If so, the newer record is only a refutation, not an update.

@@ -20,26 +20,36 @@ package struct MembershipView: Hashable, Sendable {
     }
 
     /// The records that the placement is built from, in ID order: `alive` and `suspect` members with a weight above 0. O(members).
-    package var placed: [MemberRecord] { members.compactMap { $0.status.isPlaced && $0.record.weight > 0 ? $0.record : nil } }
+    package var placed: [MemberRecord] {
+        members.compactMap { member in
+            guard member.status.isPlaced, member.record.weight > 0 else { return nil }
+            return member.record
+        }
+    }
 
     /// Looks up a member by binary search. O(log members).
     package func member(_ id: PeerID) -> Member? {
         let index = members.partitioningIndex { $0.record.id >= id }
-        return index < members.count && members[index].record.id == id ? members[index] : nil
+        guard index < members.count, members[index].record.id == id else { return nil }
+        return members[index]
     }
 }
 
 extension Member {
+    /// An arbitrary constant (2^64 divided by the golden ratio) that makes the second checksum independent of the first.
+    private static let secondDigestSeed: UInt64 = 0x9E37_79B9_7F4A_7C15
+
     /// This member's contribution to ``MembershipView/digest``. It is the XXH3-64 hash of the ID (high word first), the incarnation and the
     /// status. The status is hashed as 0 for `alive` or `suspect`, 1 for `leaving`, and 2 for `left` or `dead`.
     package var digestPart: UInt64 { hash(seed: 0) }
 
     /// This member's contribution to a second checksum. A full sync compares both checksums, which together form a 128-bit hash.
-    package var secondDigestPart: UInt64 { hash(seed: 0x9E37_79B9_7F4A_7C15) }
+    package var secondDigestPart: UInt64 { hash(seed: Self.secondDigestSeed) }
 
     private func hash(seed: UInt64) -> UInt64 {
-        let tail = UInt64(record.incarnation) << 8 | (status.isPlaced ? 0 : status == .leaving ? 1 : 2)
-        let words = (record.id.high.littleEndian, record.id.low.littleEndian, tail.littleEndian)
+        // The status takes the lowest byte.
+        let incarnationAndStatus = (UInt64(record.incarnation) << UInt8.bitWidth) | status.syncRank
+        let words = (record.id.high.littleEndian, record.id.low.littleEndian, incarnationAndStatus.littleEndian)
         return withUnsafeBytes(of: words) { publicHash($0, seed: seed) }
     }
 }

@@ -23,10 +23,14 @@ extension MemberRecord {
     package static let metadataBytesMax = 512
     package static let weightMax: UInt16 = 1_000
     package static let encodedBytesMax = 1_024
+    private static let hostBytesMax = 255
+    /// An upper bound on the encoded size of all numbers, field tags and lengths.
+    private static let fixedBytesBound = 64
 
-    /// An upper bound on the encoded size: the variable-length fields plus 64 bytes for all numbers, field tags and lengths.
+    /// An upper bound on the record's encoded size.
     package var encodedBytesBound: Int {
-        64 + address.host.utf8.count + name.utf8.count + zone.utf8.count + region.utf8.count + metadata.count
+        let labelBytes = name.utf8.count + zone.utf8.count + region.utf8.count
+        return Self.fixedBytesBound + address.host.utf8.count + labelBytes + metadata.count
     }
 
     /// The record's first problem, or `nil` if it is valid. Check it before setting a record, because other peers reject invalid records.
@@ -34,7 +38,7 @@ extension MemberRecord {
         if id == .none || incarnation == 0 {
             return .identity
         }
-        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > 255 {
+        if address.port == 0 || address.host.isEmpty || address.host.utf8.count > Self.hostBytesMax {
             return .address
         }
         if max(name.utf8.count, zone.utf8.count, region.utf8.count) > Self.labelBytesMax {
@@ -49,7 +53,10 @@ extension MemberRecord {
         if versionLow > versionHigh {
             return .versions
         }
-        return encodedBytesBound > Self.encodedBytesMax ? .size : nil
+        if encodedBytesBound > Self.encodedBytesMax {
+            return .size
+        }
+        return nil
     }
 }
 

@@ -2,12 +2,12 @@ internal import HeapModule
 
 /// The gossip machine's timers, ordered by deadline and then by the order in which they were added.
 ///
-/// Timers cannot be cancelled. Instead, a task carries a generation number, and the machine ignores the task if that number is outdated.
-struct TimerQueue<Task: Sendable>: Sendable {
+/// Timers cannot be cancelled. Instead, an action carries a generation number, and the machine ignores the action if that number is outdated.
+struct TimerQueue<Action: Sendable>: Sendable {
     private struct Timer: Comparable, Sendable {
         var deadline: Int64
         var order: UInt64
-        var task: Task
+        var action: Action
 
         static func < (left: Timer, right: Timer) -> Bool {
             (left.deadline, left.order) < (right.deadline, right.order)
@@ -23,22 +23,22 @@ struct TimerQueue<Task: Sendable>: Sendable {
 
     var earliest: Int64? { heap.min?.deadline }
 
-    mutating func add(_ task: Task, at deadline: Int64) {
+    mutating func add(_ action: Action, at deadline: Int64) {
         lastOrder &+= 1
-        heap.insert(Timer(deadline: deadline, order: lastOrder, task: task))
+        heap.insert(Timer(deadline: deadline, order: lastOrder, action: action))
     }
 
-    mutating func popDue(at now: Int64) -> Task? {
+    mutating func popDue(at now: Int64) -> Action? {
         guard let earliest, earliest <= now else { return nil }
-        return heap.popMin()?.task
+        return heap.popMin()?.action
     }
 
+    /// Postpones every timer. A deadline that would overflow becomes `Int64.max`.
     mutating func delayAll(by nanoseconds: Int64) {
-        heap = Heap(
-            heap.unordered.map { timer in
-                let (deadline, overflow) = timer.deadline.addingReportingOverflow(nanoseconds)
-                return Timer(deadline: overflow ? .max : deadline, order: timer.order, task: timer.task)
-            }
-        )
+        let delayed = heap.unordered.map { timer in
+            let (deadline, overflow) = timer.deadline.addingReportingOverflow(nanoseconds)
+            return Timer(deadline: overflow ? .max : deadline, order: timer.order, action: timer.action)
+        }
+        heap = Heap(delayed)
     }
 }

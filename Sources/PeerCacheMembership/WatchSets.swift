@@ -10,22 +10,21 @@ enum WatchSets {
     /// In a small cluster, all other members are watchers. In a larger one, at most half of the watchers are on any one host or in any one
     /// zone. That limit is exceeded only if the next `window` members do not include enough other candidates.
     static func watchers(of index: Int, among members: [MemberRecord], count: Int) -> [Int] {
-        let others = members.count - 1
-        guard others > count else {
-            return (1..<max(1, members.count)).map { (index + $0) % members.count }
+        let otherCount = members.count - 1
+        guard otherCount > 0 else { return [] }
+        guard otherCount > count else {
+            return (1...otherCount).map { distance in (index + distance) % members.count }
         }
+
+        let sharingMax = count / 2
         var chosen: [Int] = []
         var skipped: [Int] = []
-        let half = count / 2
-        for step in 1...min(window, others) {
-            if chosen.count == count {
-                break
-            }
-            let candidate = (index + step) % members.count
+        for distance in 1...min(window, otherCount) where chosen.count < count {
+            let candidate = (index + distance) % members.count
             let record = members[candidate]
-            let sameHost = chosen.count { members[$0].address.host == record.address.host }
-            let sameZone = record.zone.isEmpty ? 0 : chosen.count { members[$0].zone == record.zone }
-            if sameHost >= half || sameZone >= half {
+            let onSameHost = chosen.count { members[$0].address.host == record.address.host }
+            let inSameZone = chosen.count { !record.zone.isEmpty && members[$0].zone == record.zone }
+            if onSameHost >= sharingMax || inSameZone >= sharingMax {
                 skipped.append(candidate)
             } else {
                 chosen.append(candidate)
@@ -35,4 +34,3 @@ enum WatchSets {
         return chosen
     }
 }
-
