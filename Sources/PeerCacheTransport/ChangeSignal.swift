@@ -49,16 +49,18 @@ package final class ChangeSignal: Sendable {
             return true
         }
         guard ClusterClock.monotonicNanoseconds < deadlineNanoseconds else { return false }
+
         let id = state.withLock { state in
             state.lastID += 1
             state.waiters[state.lastID] = Waiter(hasChanged: true)  // Covers changes made before the waiter was registered.
             return state.lastID
         }
-        let timer = deadlineNanoseconds == .max ? nil : Task { await self.expire(id, at: deadlineNanoseconds) }
+        let timer = startTimer(for: id, deadlineNanoseconds: deadlineNanoseconds)
         defer {
             timer?.cancel()
             state.withLock { _ = $0.waiters.removeValue(forKey: id) }
         }
+
         return await withTaskCancellationHandler {
             while await nextChange(id) {
                 if condition() {
@@ -89,10 +91,18 @@ package final class ChangeSignal: Sendable {
         }
     }
 
+    /// Starts a task that expires the waiter at its deadline. Returns `nil` if the waiter has no deadline.
+    private func startTimer(for id: UInt64, deadlineNanoseconds: Int64) -> Task<Void, Never>? {
+        guard deadlineNanoseconds != .max else { return nil }
+        return Task { await self.expire(id, at: deadlineNanoseconds) }
+    }
+
     private func expire(_ id: UInt64, at deadlineNanoseconds: Int64) async {
+        let remaining = deadlineNanoseconds - ClusterClock.monotonicNanoseconds
         do {
-            try await ClusterClock.sleep(for: .nanoseconds(deadlineNanoseconds - ClusterClock.monotonicNanoseconds))
+            try await ClusterClock.sleep(for: .nanoseconds(remaining))
         } catch {
+            // The timer was cancelled, because the wait is over.
             return
         }
         expire(id)

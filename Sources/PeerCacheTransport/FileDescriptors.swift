@@ -8,6 +8,9 @@ internal import Darwin
 
 /// Reports how many file descriptors this process uses and may use. The transport and the process metrics call it.
 package enum FileDescriptors {
+    /// The quick check divides the descriptor numbers into this many equal steps, and tests those in the top quarter.
+    private static let sampleSteps = 64
+
     /// The soft limit, as shown by `ulimit -n`.
     package static var limit: Int? {
         #if canImport(Glibc)
@@ -16,7 +19,8 @@ package enum FileDescriptors {
         let resource = RLIMIT_NOFILE
         #endif
         var limit = rlimit()
-        return getrlimit(resource, &limit) == 0 ? Int(clamping: limit.rlim_cur) : nil
+        guard getrlimit(resource, &limit) == 0 else { return nil }
+        return Int(clamping: limit.rlim_cur)
     }
 
     /// Counts the open descriptors, in O(open descriptors). Returns nil if the system cannot list them.
@@ -29,6 +33,7 @@ package enum FileDescriptors {
         let otherEntries = 1
         #endif
         guard let entries = opendir(folder) else {
+            // Listing needs a descriptor too. If none is left, all of them are open.
             return errno == EMFILE ? limit : nil
         }
         defer { closedir(entries) }
@@ -42,19 +47,26 @@ package enum FileDescriptors {
     /// Whether the process is near its limit, judging by the number of a new descriptor. The system assigns the lowest free number, so a
     /// high number proves that many descriptors are open. A low number proves nothing, because all higher numbers may be in use.
     static func isNearLimit(newDescriptor: CInt) -> Bool {
-        limit.map { isNear(Int(newDescriptor), $0) } ?? false
+        guard let limit else { return false }
+        return Int(newDescriptor) >= threshold(for: limit)
     }
 
+    /// Whether the process is near its limit, judging by the number of open descriptors.
     static var isNearLimit: Bool {
         guard let limit, limit <= CInt.max else { return false }
         // Counting is expensive in a process with many sockets. First test a few high descriptor numbers to see if any are in use.
-        let samples = stride(from: limit / 4 * 3, to: limit, by: max(1, limit / 64))
-        guard samples.contains(where: { fcntl(CInt($0), F_GETFD) >= 0 }) else { return false }
-        return countOpen().map { isNear($0, limit) } ?? false
+        let topQuarterStart = limit / 4 * 3
+        let samples = stride(from: topQuarterStart, to: limit, by: max(1, limit / sampleSteps))
+        guard samples.contains(where: isOpen), let openCount = countOpen() else { return false }
+        return openCount >= threshold(for: limit)
     }
 
-    /// Returns `true` from 80 % of the limit upwards. The remaining descriptors are reserved for connections and for the application.
-    private static func isNear(_ count: Int, _ limit: Int) -> Bool {
-        count >= limit - limit / 5
+    private static func isOpen(_ descriptor: Int) -> Bool {
+        fcntl(CInt(descriptor), F_GETFD) >= 0
+    }
+
+    /// Returns 80 % of the limit. The remaining descriptors are reserved for connections and for the application.
+    private static func threshold(for limit: Int) -> Int {
+        limit - limit / 5
     }
 }

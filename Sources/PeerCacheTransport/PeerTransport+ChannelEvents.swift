@@ -57,18 +57,20 @@ extension PeerTransport {
     /// Whether this process has dialled itself. Comparing IDs is not enough, because a process on a cloned machine has the same ID. This
     /// method also checks that our own listener received the dial's hello, which contains a unique nonce.
     func isSelfDial(_ dial: ConnectionID, _ peer: PeerID) -> Bool {
-        peer == configuration.handshake.me && state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
+        guard peer == configuration.handshake.me else { return false }
+        return state.withLock { $0.hellos[dial]?.wasReceivedLocally ?? false }
     }
 
     /// Admits an observer, or returns `false` if there are too many. The observer counts against the limit until its connection closes.
     func admitObserver() -> Bool {
         state.withLock { state in
-            guard state.observers < configuration.observersMax else { return false }
-            state.observers += 1
+            guard state.observerCount < configuration.observersMax else { return false }
+            state.observerCount += 1
             return true
         }
     }
 
+    /// Makes a connection that has finished its handshake available for requests and gossip.
     func established(_ connection: PeerConnection) {
         admission.finished(connection.id)
         countsState.withLock { $0.connectionsOpened += 1 }
@@ -76,7 +78,7 @@ extension PeerTransport {
         if connection.role == .observer {
             return
         }
-        report(connection.id, .established(connection.record))
+        report(.established(connection.record), of: connection.id)
         confirmAddress(connectedBy: connection)
         endIfCutOff(connection)
     }
@@ -85,21 +87,31 @@ extension PeerTransport {
         countsState.withLock { $0.gossipReceived += 1 }
         guard let membership, connection.mayQueueGossip() else { return }
         let input: GossipMachine.Input =
-            connection.role == .observer
-            ? .observer(connection.peer, gossip, on: connection.id) : .message(gossip, from: connection.peer, on: connection.id)
+            switch connection.role {
+            case .observer:
+                .observer(connection.peer, gossip, on: connection.id)
+            case .peer:
+                .message(gossip, from: connection.peer, on: connection.id)
+            }
         membership.handle(input) { connection.gossipHandled() }
     }
 
     /// Handles a closed channel. `connection` is `nil` if it was never established.
-    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ evidence: Outcome) {
-        if let connection {
-            directory.remove(connection)
+    func ended(_ id: ConnectionID, _ connection: PeerConnection?, _ outcome: Outcome) {
+        guard let connection else {
+            // The membership protocol waits for the result of each dial, but does not know of inbound handshakes.
+            if !GossipMachine.isInbound(id) {
+                report(outcome, of: id)
+            }
+            return
         }
-        if connection?.role == .observer {
-            return state.withLock { $0.observers -= 1 }
-        }
-        if connection != nil || !GossipMachine.isInbound(id) {
-            report(id, evidence)
+
+        directory.remove(connection)
+        switch connection.role {
+        case .observer:
+            state.withLock { $0.observerCount -= 1 }
+        case .peer:
+            report(outcome, of: id)
         }
     }
 
@@ -119,14 +131,18 @@ extension PeerTransport {
             return 0
         }
         let since = ClusterClock.monotonicNanoseconds - ClusterTime.recentContactNanoseconds
-        return 1 + directory.all().count { $0.lastReceivedNanoseconds > since }
+        let otherCount = directory.all().count { $0.lastReceivedNanoseconds > since }
+        return otherCount + 1
     }
 
     func refusedFrame(_ error: WireError, from connection: PeerConnection?) {
         countsState.withLock { $0.framesRefused += 1 }
         configuration.logger.debug(
             "Rejected a frame",
-            metadata: [LogKey.peer.rawValue: "\(connection.map { $0.peer.description } ?? "unknown")", LogKey.error.rawValue: "\(error)"]
+            metadata: [
+                LogKey.peer.rawValue: "\(connection?.peer.description ?? "unknown")",
+                LogKey.error.rawValue: "\(error)",
+            ]
         )
     }
 }

@@ -16,16 +16,35 @@ extension BindError {
     fileprivate var isInUse: Bool { (underlying as? IOError)?.errnoCode == EADDRINUSE }
 }
 
+/// Opens the transport's channels by listening and dialling, and keeps track of them until they close.
 extension PeerTransport {
+    /// The number of connections that the kernel queues until the listener accepts them.
+    private static let backlog: Int32 = 256
+    /// The number of reads from one channel before its event loop turns to the others.
+    private static let readsPerLoopTick: UInt = 4
+    /// A dial's time limit is meant for the TCP connect, but the handshake needs two more round trips, which take a while on slow links.
+    private static let handshakeTimeMin = TimeAmount.seconds(1)
+    /// The write buffer is kept small, because gossip cannot overtake data that has been written to the channel.
+    private static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 * 1024, high: 128 * 1024)
+    /// The limit on unsent bytes in the kernel. The default of several megabytes would delay gossip, which cannot overtake those bytes.
+    private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
+    /// How long sent data may stay unacknowledged before the kernel closes the connection. The default is about 15 minutes.
+    private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
+
+    // MARK: Listening
+
+    /// Listens on the configured port, or else on the first fallback port that is free. The listener does not accept connections yet.
     func bind() async throws -> any Channel {
-        let first = configuration.bind.port
-        let last = first + min(configuration.fallbackPortCount, .max - first)
-        for port in stride(from: first, to: last, by: 1) {
+        let firstPort = configuration.bind.port
+        let lastPort = firstPort + min(configuration.fallbackPortCount, UInt16.max - firstPort)
+        for port in firstPort..<lastPort {
             do {
                 return try await bind(port: port)
-            } catch let error as BindError where error.isInUse {}
+            } catch let error as BindError where error.isInUse {
+                continue
+            }
         }
-        return try await bind(port: last)
+        return try await bind(port: lastPort)
     }
 
     private func bind(port: UInt16) async throws -> any Channel {
@@ -35,23 +54,30 @@ extension PeerTransport {
             if let loop = configuration.group as? any SimulatedEventLoop {
                 return try loop.listen(at: address, childInitializer: initializeAccepted)
             }
-            return try await ServerBootstrap(group: configuration.group)
-                .serverChannelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        channel.closeOnExec()
-                        try channel.pipeline.syncOperations.addHandler(AcceptPause { self.warnIfShortage($0) })
-                    }
-                }
-                .serverChannelOption(.backlog, value: 256)
-                .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-                .serverChannelOption(.autoRead, value: false)
-                .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-                .childChannelOption(.writeBufferWaterMark, value: Self.waterMark)
-                .childChannelOption(.maxMessagesPerRead, value: 4)
-                .childChannelInitializer(initializeAccepted)
-                .bind(to: SocketAddress(ipAddress: address.host, port: Int(address.port))).get()
+            let socketAddress = try SocketAddress(ipAddress: address.host, port: Int(address.port))
+            return try await makeServerBootstrap().bind(to: socketAddress).get()
         } catch {
             throw BindError(address: configuration.bind, underlying: error)
+        }
+    }
+
+    private func makeServerBootstrap() -> ServerBootstrap {
+        ServerBootstrap(group: configuration.group)
+            .serverChannelInitializer(initializeListener)
+            .serverChannelOption(.backlog, value: Self.backlog)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .serverChannelOption(.autoRead, value: false)
+            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelOption(.writeBufferWaterMark, value: Self.waterMark)
+            .childChannelOption(.maxMessagesPerRead, value: Self.readsPerLoopTick)
+            .childChannelInitializer(initializeAccepted)
+    }
+
+    private func initializeListener(_ channel: any Channel) -> EventLoopFuture<Void> {
+        channel.eventLoop.makeCompletedFuture {
+            channel.closeOnExec()
+            let acceptPause = AcceptPause { error in self.warnIfShortage(error) }
+            try channel.pipeline.syncOperations.addHandler(acceptPause)
         }
     }
 
@@ -69,51 +95,40 @@ extension PeerTransport {
         }
     }
 
-    /// The write buffer is kept small, because gossip cannot overtake data that has been written to the channel.
-    static let waterMark = ChannelOptions.Types.WriteBufferWaterMark(low: 64 * 1024, high: 128 * 1024)
-    /// The limit on unsent bytes in the kernel. The default of several megabytes would delay gossip, which cannot overtake those bytes.
-    private static let unsentBytesMax: ChannelOptions.Types.SocketOption.Value = 128 * 1024
+    // MARK: Dialling
 
-    /// How long sent data may stay unacknowledged before the kernel closes the connection. The default is about 15 minutes.
-    private static let userTimeoutMilliseconds: ChannelOptions.Types.SocketOption.Value = 10_000
-
-    /// Sets the socket options. If the system lacks an option, the only effect is slower gossip or later detection of a broken link.
-    private static func setSocketOptions(_ channel: any Channel) {
-        channel.closeOnExec()
-        #if canImport(Darwin)
-        let optionNumber: CInt = 0x201
-        #else
-        let optionNumber: CInt = 25
-        let timeout = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: 18))  // TCP_USER_TIMEOUT, milliseconds
-        try? channel.syncOptions?.setOption(timeout, value: userTimeoutMilliseconds)
-        #endif
-        let option = ChannelOptions.tcpOption(NIOBSDSocket.Option(rawValue: optionNumber))  // TCP_NOTSENT_LOWAT
-        try? channel.syncOptions?.setOption(option, value: unsentBytesMax)
-    }
-
-    func dial(_ id: ConnectionID, _ address: PeerAddress, _ expected: PeerID?, _ limit: Duration) {
+    /// Connects to the address and starts the handshake. The outcome is reported to the membership protocol under `id`.
+    func dial(_ id: ConnectionID, to address: PeerAddress, expecting expected: PeerID?, within limit: Duration) {
         if isCutOff(from: address) {
-            return report(id, .refused)
+            report(.refused, of: id)
+            return
         }
+
         let handshake = DialerHandshake(configuration.handshake, expecting: expected)
         state.withLock { $0.hellos[id] = SentHello(bytes: handshake.hello) }
-        // `limit` is meant for the TCP connect, but the handshake needs two more round trips. Allow at least a second, for slow links.
-        let deadline = configuration.group.any().now + max(.nanoseconds(limit.nanosecondsSaturating), .seconds(1))
-        connect(to: address, within: limit) { channel in
+        let handshakeTime = max(.nanoseconds(limit.nanosecondsSaturating), Self.handshakeTimeMin)
+        let deadline = configuration.group.any().now + handshakeTime
+
+        let connecting = connect(to: address, within: limit) { channel in
             channel.eventLoop.makeCompletedFuture {
-                guard self.track(channel) else { throw ChannelError.ioOnClosedChannel }
-                try self.configuration.tls?.secure(channel, isDialer: true)
-                try channel.pipeline.syncOperations.addHandler(
-                    PeerChannelHandler(id: id, transport: self, phase: .dialing(handshake), deadline: deadline)
-                )
-                Self.setSocketOptions(channel)
+                try self.initializeDialled(channel, id: id, handshake: handshake, deadline: deadline)
             }
-        }.whenFailure { error in
+        }
+        connecting.whenFailure { error in
             _ = self.warnIfShortage(error)
             // Report the failure here. The channel never became active, so its handler does not report anything.
-            let evidence = Outcome(error)
-            self.report(id, evidence == .resetByPeer ? .refused : evidence)
+            let outcome = Outcome(error)
+            self.report(outcome == .resetByPeer ? .refused : outcome, of: id)
         }
+    }
+
+    private func initializeDialled(_ channel: any Channel, id: ConnectionID, handshake: DialerHandshake, deadline: NIODeadline) throws {
+        guard track(channel) else { throw ChannelError.ioOnClosedChannel }
+        try configuration.tls?.secure(channel, isDialer: true)
+        try channel.pipeline.syncOperations.addHandler(
+            PeerChannelHandler(id: id, transport: self, phase: .dialing(handshake), deadline: deadline)
+        )
+        Self.setSocketOptions(channel)
     }
 
     private func connect(
@@ -127,12 +142,25 @@ extension PeerTransport {
         let bootstrap = ClientBootstrap(group: configuration.group)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(.writeBufferWaterMark, value: Self.waterMark)
-            .channelOption(.maxMessagesPerRead, value: 4)
+            .channelOption(.maxMessagesPerRead, value: Self.readsPerLoopTick)
             .connectTimeout(.nanoseconds(limit.nanosecondsSaturating))
             .channelInitializer(initializer)
         // Pass an IP address as a `SocketAddress`. NIO would send a string to the resolver, where it could wait behind slow lookups.
-        let ip = try? SocketAddress(ipAddress: address.host, port: Int(address.port))
-        return ip.map(bootstrap.connect(to:)) ?? bootstrap.connect(host: address.host, port: Int(address.port))
+        if let socketAddress = try? SocketAddress(ipAddress: address.host, port: Int(address.port)) {
+            return bootstrap.connect(to: socketAddress)
+        }
+        return bootstrap.connect(host: address.host, port: Int(address.port))
+    }
+
+    // MARK: Open channels
+
+    /// Sets the socket options. If the system lacks an option, the only effect is slower gossip or later detection of a broken link.
+    private static func setSocketOptions(_ channel: any Channel) {
+        channel.closeOnExec()
+        #if !canImport(Darwin)
+        try? channel.syncOptions?.setOption(ChannelOptions.tcpOption(.tcpUserTimeout), value: userTimeoutMilliseconds)
+        #endif
+        try? channel.syncOptions?.setOption(ChannelOptions.tcpOption(.tcpNotSentLowWaterMark), value: unsentBytesMax)
     }
 
     /// Returns whether the error is a resource shortage that prevents new connections. A shortage is logged at most once a minute.
@@ -144,10 +172,11 @@ extension PeerTransport {
         return true
     }
 
-    func report(_ id: ConnectionID, _ evidence: Outcome) {
+    /// Passes the outcome of a dial or connection to the membership protocol.
+    func report(_ outcome: Outcome, of id: ConnectionID) {
         state.withLock { $0.hellos[id] = nil }
-        onOutcome(id, evidence)
-        membership?.handle(.connection(id, evidence))
+        onOutcome(id, outcome)
+        membership?.handle(.connection(id, outcome))
     }
 
     /// Registers an accepted channel and returns its ID. Returns `nil` if there are too many channels or the transport has stopped.
@@ -164,6 +193,7 @@ extension PeerTransport {
         return track(channel) ? id : nil
     }
 
+    /// Remembers the channel until it closes, so that stopping can close it. Returns `false` if the transport has already stopped.
     private func track(_ channel: any Channel) -> Bool {
         let key = ObjectIdentifier(channel)
         let isTracked = state.withLock { state in
@@ -179,4 +209,17 @@ extension PeerTransport {
         }
         return true
     }
+}
+
+/// The TCP options that NIO does not define.
+extension NIOBSDSocket.Option {
+    #if canImport(Darwin)
+    /// `TCP_NOTSENT_LOWAT`.
+    fileprivate static let tcpNotSentLowWaterMark = NIOBSDSocket.Option(rawValue: 0x201)
+    #else
+    /// `TCP_NOTSENT_LOWAT`.
+    fileprivate static let tcpNotSentLowWaterMark = NIOBSDSocket.Option(rawValue: 25)
+    /// `TCP_USER_TIMEOUT`, in milliseconds.
+    fileprivate static let tcpUserTimeout = NIOBSDSocket.Option(rawValue: 18)
+    #endif
 }

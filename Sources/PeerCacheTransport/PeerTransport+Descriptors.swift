@@ -8,6 +8,8 @@ internal import PeerCacheCore
 /// logs a warning, closes these extra descriptors and stops creating them.
 extension PeerTransport {
     private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+    /// Added to the time until the clock's next tick, so that the checks run about once a second and coincide with a tick.
+    private static let descriptorCheckDelay = Duration.milliseconds(900)
 
     /// Checks descriptor usage every second until the transport stops. The application and Redis clients can open descriptors at any time.
     func monitorDescriptors() async {
@@ -17,14 +19,14 @@ extension PeerTransport {
             } else {
                 state.withLock { $0.isNearDescriptorLimit = false }
             }
-            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick + .milliseconds(900))
+            try? await ClusterClock.sleep(for: ClusterClock.untilNextTick + Self.descriptorCheckDelay)
         }
     }
 
     /// Checks descriptor usage when a channel opens, because many peers can connect between periodic checks. Must run on the event loop.
     func checkDescriptors(opening channel: any Channel) {
-        let isNearLimit = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) {
-            FileDescriptors.isNearLimit(newDescriptor: $0)
+        let isNearLimit = try? channel.pipeline.syncOperations.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { descriptor in
+            FileDescriptors.isNearLimit(newDescriptor: descriptor)
         }
         if isNearLimit == true {
             conserveDescriptors()

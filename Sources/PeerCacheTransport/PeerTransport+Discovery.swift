@@ -8,6 +8,7 @@ private struct DiscoveryTimeout: Error, CustomStringConvertible {
     var description: String { "discovery timed out after \(limit)" }
 }
 
+/// Runs the application's discovery code whenever the membership protocol asks for addresses.
 extension PeerTransport {
     /// Runs the background work until it is cancelled: discovery when requested, certificate reloading and file descriptor monitoring.
     package func run() async {
@@ -30,20 +31,32 @@ extension PeerTransport {
                 if Task.isCancelled {
                     return
                 }
-                let resolution = error as? AddressResolutionError
-                let found = resolution?.found ?? []
-                let message: Logger.Message =
-                    if error is DiscoveryTimeout {
-                        "`discovery` timed out"
-                    } else {
-                        found.isEmpty ? "`discovery` found no addresses" : "`discovery` did not find all addresses"
-                    }
                 // If discovery fails repeatedly, log only the first failure as a warning.
-                configuration.logger.log(level: hasFailed ? .debug : .warning, message, metadata: [LogKey.error.rawValue: "\(error)"])
+                await handleDiscoveryFailure(error, logLevel: hasFailed ? .debug : .warning)
                 hasFailed = true
-                await confirmAddress(discovered: found)
-                membership?.handle(resolution?.isNameUnknown == true ? .nameUnknown : .discovered(found, failed: true))
             }
+        }
+    }
+
+    /// Logs the failure, and passes on the addresses that were found despite it.
+    private func handleDiscoveryFailure(_ error: any Error, logLevel: Logger.Level) async {
+        let resolutionError = error as? AddressResolutionError
+        let found = resolutionError?.found ?? []
+        let message: Logger.Message =
+            if error is DiscoveryTimeout {
+                "`discovery` timed out"
+            } else if found.isEmpty {
+                "`discovery` found no addresses"
+            } else {
+                "`discovery` did not find all addresses"
+            }
+        configuration.logger.log(level: logLevel, message, metadata: [LogKey.error.rawValue: "\(error)"])
+
+        await confirmAddress(discovered: found)
+        if let resolutionError, resolutionError.isNameUnknown {
+            membership?.handle(.nameUnknown)
+        } else {
+            membership?.handle(.discovered(found, failed: true))
         }
     }
 
@@ -54,7 +67,8 @@ extension PeerTransport {
         let (results, continuation) = AsyncStream<Result<[PeerAddress], any Error>>.makeStream(bufferingPolicy: .bufferingOldest(1))
         let work = Task {
             do {
-                continuation.yield(.success(try await discovery()))
+                let found = try await discovery()
+                continuation.yield(.success(found))
             } catch {
                 continuation.yield(.failure(error))
             }
@@ -80,8 +94,10 @@ extension PeerTransport {
         guard let discovery = configuration.discovery else { return [] }
         do {
             return try await discover(using: discovery)
+        } catch let error as AddressResolutionError {
+            return error.found
         } catch {
-            return (error as? AddressResolutionError)?.found ?? []
+            return []
         }
     }
 }

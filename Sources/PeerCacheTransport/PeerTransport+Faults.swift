@@ -6,12 +6,9 @@ internal import PeerCacheMembership
 extension PeerTransport {
     /// Simulates a killed process by closing the listener and all connections without a goodbye. Call ``stop(isLeaving:)`` to clean up.
     package func simulateCrash() {
-        let (listener, children) = state.withLock { state in
-            state.isStopped = true
-            return (state.listener, Array(state.channels.values))
-        }
+        let (listener, channels) = markStopped()
         listener?.close(promise: nil)
-        for channel in children {
+        for channel in channels {
             channel.close(promise: nil)
         }
     }

@@ -47,14 +47,16 @@ package final class PeerTransport: Sendable {
     /// Receives the same dial and connection outcomes as the membership protocol. Used by tests.
     package typealias OutcomeHandler = @Sendable (ConnectionID, GossipMachine.ConnectionOutcome) -> Void
 
+    /// The mutable state, which event loops and tasks share under one lock.
     struct State {
         var membership: MembershipDriver?
         var listener: (any Channel)?
+        /// All open channels, including those that have not finished the handshake.
         var channels: [ObjectIdentifier: any Channel] = [:]
         var hello: WireHello?
         /// The hello that each pending dial has sent.
         var hellos: [ConnectionID: SentHello] = [:]
-        var observers = 0
+        var observerCount = 0
         /// The time of the last warning that no more connections can be opened, in monotonic nanoseconds.
         var shortageWarningAt: Int64?
         /// When the last warning about the file descriptor limit was logged, in monotonic nanoseconds.
@@ -73,6 +75,11 @@ package final class PeerTransport: Sendable {
         var bytes: [UInt8]
         var wasReceivedLocally = false
     }
+
+    /// An observer's address is never used, but the wire format requires one.
+    private static let observerPlaceholderPort: UInt16 = 1
+    /// How long ``stop(isLeaving:)`` lets the connections send their goodbyes before it closes the remaining channels.
+    private static let goodbyeWaitNanoseconds: Int64 = 500_000_000
 
     let state = Lock(State())
     let admission = HandshakeAdmission()
@@ -106,7 +113,10 @@ package final class PeerTransport: Sendable {
     package var healthScore: Int { membership?.healthScore ?? 0 }
 
     /// The reason why this peer cannot yet assume that it is alone. `nil` if it has found other members or is sure that there are none.
-    package var bootstrapStatus: BootstrapStatus? { configuration.discovery == nil ? nil : membership?.bootstrapStatus }
+    package var bootstrapStatus: BootstrapStatus? {
+        guard configuration.discovery != nil else { return nil }
+        return membership?.bootstrapStatus
+    }
 
     /// Whether this peer is still searching for its cluster.
     package var isSearching: Bool { configuration.discovery != nil && membership?.isSearching == true }
@@ -117,13 +127,19 @@ package final class PeerTransport: Sendable {
     /// - Throws: ``BindError``, or another error if the event loops have been shut down or this peer's record is invalid.
     /// - Returns: The address that other peers dial. An observer does not listen, so its address is a placeholder.
     package func start() async throws -> PeerAddress {
-        guard await configuration.group.next().perform({}) else { throw EventLoopShutDownError() }
-        let listener = isObserver ? nil : try await bind()
-        // An observer's address is never used, but the wire format requires one.
-        var address = PeerAddress(host: configuration.bind.host, port: 1)
-        if let listener {
-            address = await advertisedAddress(listeningAt: listener.localAddress)
+        let isLoopRunning = await configuration.group.next().perform {}
+        guard isLoopRunning else { throw EventLoopShutDownError() }
+
+        let listener: (any Channel)?
+        let address: PeerAddress
+        if isObserver {
+            listener = nil
+            address = PeerAddress(host: configuration.bind.host, port: Self.observerPlaceholderPort)
+        } else {
+            listener = try await bind()
+            address = await advertisedAddress(listeningAt: listener?.localAddress)
         }
+
         var record = configuration.record
         record.address = address
         record.hlc = clock.reading()
@@ -135,6 +151,7 @@ package final class PeerTransport: Sendable {
             try? await listener?.close()
             throw error
         }
+
         let membership = MembershipDriver(machine: machine, loop: configuration.group.next(), transport: self)
         state.withLock { state in
             state.membership = membership
@@ -158,33 +175,50 @@ package final class PeerTransport: Sendable {
     package func stop(isLeaving: Bool = true) async {
         let membership = membership
         // `finish` queues the final gossip messages, which the connections send before they close.
-        let hasLoops = await membership?.finish(isLeaving: isLeaving) ?? true
-        let (listener, children) = state.withLock { state in
-            state.isStopped = true
-            return (state.listener, Array(state.channels.values))
-        }
+        let areLoopsRunning = await membership?.finish(isLeaving: isLeaving) ?? true
+        let (listener, channels) = markStopped()
         // If the event loops have been shut down, the listener is already closed, and awaiting `close` would hang.
-        if hasLoops {
+        if areLoopsRunning {
             try? await listener?.close()
         }
+
+        let goodbye: Goodbye = isLeaving ? .leaving : .idle
         for connection in directory.takeAll() {
-            connection.close(isLeaving ? .leaving : .idle)
+            connection.close(goodbye)
         }
-        let deadline = ClusterClock.monotonicNanoseconds + 500_000_000
-        // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
-        await Task { _ = await directory.changes.wait(until: deadline) { state.withLock { $0.channels.isEmpty } } }.value
-        for channel in children {
+        await waitForChannelsToClose()
+        for channel in channels {
             channel.close(promise: nil)
         }
+
         // Break the retain cycle between the transport and the membership.
-        state.withLock {
-            $0.membership = nil
-            $0.listener = nil
-            $0.channels = [:]
+        state.withLock { state in
+            state.membership = nil
+            state.listener = nil
+            state.channels = [:]
         }
         viewsContinuation.finish()
         discoveryRequestsContinuation.finish()
         clockResetsContinuation.finish()
+    }
+
+    /// Refuses new channels from now on, and returns the channels that the caller must close.
+    func markStopped() -> (listener: (any Channel)?, channels: [any Channel]) {
+        state.withLock { state in
+            state.isStopped = true
+            return (state.listener, Array(state.channels.values))
+        }
+    }
+
+    private func waitForChannelsToClose() async {
+        let deadline = ClusterClock.monotonicNanoseconds + Self.goodbyeWaitNanoseconds
+        // Wait in a new task, because the caller's task may be cancelled and would then return immediately.
+        let waiting = Task {
+            _ = await directory.changes.wait(until: deadline) {
+                state.withLock { $0.channels.isEmpty }
+            }
+        }
+        await waiting.value
     }
 
     var isObserver: Bool { configuration.handshake.role == .observer }
@@ -210,9 +244,9 @@ extension PeerTransport {
     func perform(_ effect: GossipMachine.Effect) {
         switch effect {
         case .dial(let id, let address, let expected, let limit):
-            dial(id, address, expected, limit)
+            dial(id, to: address, expecting: expected, within: limit)
         case .send(let message, let peer, let id):
-            guard let connection = id.flatMap({ directory.connection($0) }) ?? directory.connection(to: peer) else { return }
+            guard let connection = gossipConnection(to: peer, preferring: id) else { return }
             countsState.withLock { $0.gossipSent += 1 }
             connection.post(message)
         case .close(let id, let goodbye):
@@ -225,10 +259,18 @@ extension PeerTransport {
             onEvent(event) { self.view }
         case .trace(let trace):
             if case .stoodStill(let duration) = trace {
-                countsState.withLock { $0.stalledNanoseconds += UInt64(max(0, duration.nanosecondsSaturating)) }
+                let nanoseconds = UInt64(clamping: duration.nanosecondsSaturating)
+                countsState.withLock { $0.stalledNanoseconds += nanoseconds }
             }
             configuration.logger.debug("gossip", metadata: [LogKey.reason.rawValue: "\(trace)"])
         }
+    }
+
+    private func gossipConnection(to peer: PeerID, preferring id: ConnectionID?) -> PeerConnection? {
+        if let id, let preferred = directory.connection(id) {
+            return preferred
+        }
+        return directory.connection(to: peer)
     }
 
     /// Called after the gossip machine has handled an input.

@@ -9,7 +9,11 @@ internal import Darwin
 /// Reads small configuration files, such as certificates.
 package enum SmallFile {
     /// The maximum number of bytes to read. Configuration files are only a few KiB, but a wrong path could point to a file of any size.
-    package static let bytesMax = 4 << 20
+    package static let bytesMax = 4 * 1024 * 1024
+
+    private static let chunkBytes = 16 * 1024
+    private static let littleEndianMark: [UInt8] = [0xFF, 0xFE]
+    private static let bigEndianMark: [UInt8] = [0xFE, 0xFF]
 
     /// An error that describes why a file could not be read.
     package struct ReadError: Error, CustomStringConvertible {
@@ -24,14 +28,16 @@ package enum SmallFile {
         defer { fclose(file) }
         var bytes: [UInt8] = []
         while bytes.count < bytesMax {
-            let part = [UInt8](unsafeUninitializedCapacity: 1 << 14) { $1 = fread($0.baseAddress, 1, $0.count, file) }
+            let chunk = [UInt8](unsafeUninitializedCapacity: chunkBytes) { buffer, initializedCount in
+                initializedCount = fread(buffer.baseAddress, 1, buffer.count, file)
+            }
             if ferror(file) != 0 {
                 throw ReadError(description: String(cString: strerror(errno)))
             }
-            if part.isEmpty {
+            if chunk.isEmpty {
                 break
             }
-            bytes += part
+            bytes += chunk
         }
         return bytes
     }
@@ -40,13 +46,15 @@ package enum SmallFile {
     /// The result omits that mark. Any other file is returned unchanged.
     package static func readText(_ path: String) throws(ReadError) -> [UInt8] {
         let bytes = try read(path)
-        let isLittleEndian = bytes.starts(with: [0xFF, 0xFE])
-        guard isLittleEndian || bytes.starts(with: [0xFE, 0xFF]) else { return bytes }
-        let units = stride(from: 2, to: bytes.count - 1, by: 2).map { index in
-            let unit = UInt16(bytes[index]) << 8 | UInt16(bytes[index + 1])
+        let isLittleEndian = bytes.starts(with: littleEndianMark)
+        guard isLittleEndian || bytes.starts(with: bigEndianMark) else { return bytes }
+
+        let unitBytes = MemoryLayout<UInt16>.size
+        let units = stride(from: bigEndianMark.count, to: bytes.count - 1, by: unitBytes).map { offset in
+            let unit: UInt16 = bytes.bigEndian(at: offset)
             return isLittleEndian ? unit.byteSwapped : unit
         }
-        guard bytes.count.isMultiple(of: 2), let text = String(validating: units, as: UTF16.self) else {
+        guard bytes.count.isMultiple(of: unitBytes), let text = String(validating: units, as: UTF16.self) else {
             throw ReadError(description: "it has a UTF-16 byte-order mark but is not valid UTF-16")
         }
         return Array(text.utf8)

@@ -48,7 +48,8 @@ package final class TaskOwner: Sendable {
     }
 
     package func cancel(_ id: UInt64) {
-        state.withLock { $0.tasks[id] }?.cancel()
+        let task = state.withLock { $0.tasks[id] }
+        task?.cancel()
     }
 
     package var isStopped: Bool { state.withLock { $0.isStopped } }

@@ -53,4 +53,3 @@ package struct TransportConfiguration: Sendable {
         self.logger = logger
     }
 }
-

@@ -36,13 +36,16 @@ package struct ClusterSecret: Sendable, Redacted {
     static let empty = ClusterSecret(derived: SecretBytes([]))
 
     /// Derives a key with unsalted HKDF-SHA256. O(bytes).
-    func derive(_ label: String, _ name: String = "", byteCount: Int) -> SecretBytes {
-        SecretBytes([]).authenticate(key).expand(keyInfo(label, name), byteCount: byteCount)
+    func derive(_ label: String, name: String = "", byteCount: Int) -> SecretBytes {
+        let emptySalt = SecretBytes([])
+        let pseudoRandomKey = emptySalt.authenticate(key)
+        return pseudoRandomKey.expand(keyInfo(label: label, name: name), byteCount: byteCount)
     }
 
     /// Derives an 8-byte identifier from the secret and the optional `name`. The identifier is safe to send unencrypted.
-    func tag(_ label: String, _ name: String = "") -> UInt64 {
-        derive(label, name, byteCount: 8).withUnsafeBytes { $0.reduce(0) { $0 << 8 | UInt64($1) } }
+    func tag(_ label: String, name: String = "") -> UInt64 {
+        let bytes = derive(label, name: name, byteCount: MemoryLayout<UInt64>.size).copyBytes()
+        return bytes.bigEndian(at: 0)
     }
 }
 
@@ -76,7 +79,7 @@ package enum HandshakeSecurity: Sendable {
 
 /// Builds the HKDF info from "peercache/1", the label, the name and `suffix`. The label and the name are each prefixed with their 4-byte
 /// big-endian length, so that ("a", "bc") and ("ab", "c") give different keys.
-func keyInfo(_ label: String, _ name: String, suffix: some Sequence<UInt8> = EmptyCollection()) -> [UInt8] {
+func keyInfo(label: String, name: String, suffix: some Sequence<UInt8> = EmptyCollection()) -> [UInt8] {
     var info = Array("peercache/1".utf8)
     for part in [label, name] {
         info.append(bigEndian: UInt32(truncatingIfNeeded: part.utf8.count))

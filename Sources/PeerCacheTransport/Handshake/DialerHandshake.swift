@@ -20,7 +20,7 @@ package struct DialerHandshake: Sendable {
         entropy source: HandshakeEntropy.Source = HandshakeEntropy.system
     ) {
         self.configuration = configuration
-        let candidate = configuration.candidates[0]
+        let candidate = configuration.dialCandidate
         entropy = source(!configuration.isInsecure)
         message = HelloMessage(
             versions: configuration.versions,
@@ -44,14 +44,9 @@ package struct DialerHandshake: Sendable {
         guard !isEnded else { throw .outOfOrder }
         isEnded = true
         guard let answer = AnswerMessage(bytes) else { throw .malformed }
-        guard answer.status == AnswerMessage.accepted else {
-            throw HandshakeRefusal(rawValue: answer.status).map(HandshakeError.refused) ?? .malformed
-        }
-        let candidate = configuration.candidates[0]
-        guard answer.keyID == candidate.keyID, answer.id != .none, configuration.versions.contains(answer.version),
-            answer.cipher == configuration.ciphers.intersection(.aes256GCM)
-        else { throw .malformed }
-        let proof = try authenticate(answer, candidate)
+        try validate(answer)
+
+        let proof = try authenticate(answer)
         let result = HandshakeResult(
             peer: answer.id,
             role: .peer,
@@ -62,17 +57,26 @@ package struct DialerHandshake: Sendable {
         return (proof.finish, result)
     }
 
-    private func authenticate(
-        _ answer: AnswerMessage,
-        _ candidate: HandshakeConfiguration.Candidate
-    ) throws(HandshakeError) -> (finish: [UInt8], keys: FrameKeys?) {
+    /// Checks that the listener accepted the hello, and that its choices are among those that the hello offered.
+    private func validate(_ answer: AnswerMessage) throws(HandshakeError) {
+        if let refusal = HandshakeRefusal(rawValue: answer.status) {
+            throw .refused(refusal)
+        }
+        guard answer.status == AnswerMessage.accepted, answer.id != .none else { throw .malformed }
+        guard answer.keyID == configuration.dialCandidate.keyID else { throw .malformed }
+        guard configuration.versions.contains(answer.version) else { throw .malformed }
+        guard answer.cipher == configuration.ciphers.intersection(.aes256GCM) else { throw .malformed }
+    }
+
+    /// Verifies the listener's MAC. Returns the finish message, and the frame keys unless the handshake is insecure.
+    private func authenticate(_ answer: AnswerMessage) throws(HandshakeError) -> (finish: [UInt8], keys: FrameKeys?) {
         guard !configuration.isInsecure else {
             guard answer.mac.isZero, answer.publicKey.isZero else { throw .wrongProof }
             return ([UInt8](repeating: 0, count: HandshakeSize.finish), nil)
         }
         guard let privateKey = entropy.privateKey else { throw .malformed }
         let schedule = try HandshakeSchedule(
-            secret: candidate.secret,
+            secret: configuration.dialCandidate.secret,
             cluster: configuration.cluster,
             hello: message,
             answer: answer,
@@ -82,9 +86,4 @@ package struct DialerHandshake: Sendable {
         guard schedule.isListenerMAC(answer.mac) else { throw .wrongProof }
         return (schedule.dialerMAC(after: answer.mac), schedule.frameKeys())
     }
-}
-
-extension Collection<UInt8> {
-    /// Whether all bytes are zero. This does not take constant time, so do not use it for secrets.
-    var isZero: Bool { allSatisfy { $0 == 0 } }
 }

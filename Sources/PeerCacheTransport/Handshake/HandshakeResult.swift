@@ -9,6 +9,7 @@ package struct HandshakeResult: Sendable {
     package let version: UInt16
     /// `nil` after an insecure handshake. Anyone could compute the keys of such a handshake, so they must not be used by mistake.
     package let frameKeys: FrameKeys?
+    /// The number of the first frame in each direction.
     let firstFrame: UInt64
 }
 
@@ -26,9 +27,8 @@ extension HandshakeResult {
         guard let frameKeys else { return nil }
         let outbound = isDialer ? frameKeys.dialerToListener : frameKeys.listenerToDialer
         let inbound = isDialer ? frameKeys.listenerToDialer : frameKeys.dialerToListener
-        return (
-            FrameSealer(FrameEpoch(secret: outbound, cluster: frameKeys.cluster, encrypts: true), number: firstFrame),
-            FrameOpener(FrameEpoch(secret: inbound, cluster: frameKeys.cluster, encrypts: false), number: firstFrame)
-        )
+        let outboundEpoch = FrameEpoch(secret: outbound, cluster: frameKeys.cluster, encrypts: true)
+        let inboundEpoch = FrameEpoch(secret: inbound, cluster: frameKeys.cluster, encrypts: false)
+        return (FrameSealer(outboundEpoch, number: firstFrame), FrameOpener(inboundEpoch, number: firstFrame))
     }
 }

@@ -1,10 +1,12 @@
 /// Derives a handshake's keys and MACs. The two sides get the same results only if they saw the same messages.
 ///
 /// ```
-/// th  = SHA-256(hello ‖ answer without its MAC)
-/// prk = HKDF-Extract(salt: hello's nonce ‖ answer's nonce, secret ‖ X25519 shared);   key(x) = HKDF-Expand(prk, info(x, cluster) ‖ th)
+/// transcript      = SHA-256(hello ‖ answer without its MAC)
+/// pseudoRandomKey = HKDF-Extract(salt: hello's nonce ‖ answer's nonce, secret ‖ X25519 shared secret)
+/// key(label)      = HKDF-Expand(pseudoRandomKey, info(label, cluster) ‖ transcript)
 /// ```
-/// `th` covers both messages. Every key changes if an attacker downgrades the version, alters the expected ID or replaces a message.
+/// The transcript covers both messages. Every key changes if an attacker downgrades the version, alters the expected ID or replaces a
+/// message.
 struct HandshakeSchedule: Sendable, Redacted {
     private let transcript: [UInt8]
     private let pseudoRandomKey: SecretBytes
@@ -22,12 +24,13 @@ struct HandshakeSchedule: Sendable, Redacted {
     ) throws(HandshakeError) {
         guard let shared = Cryptography.x25519(privateKey, publicKey) else { throw .lowOrderPoint }
         transcript = Cryptography.sha256(hello.bytes + answer.beforeMAC)
-        pseudoRandomKey = SecretBytes(hello.nonce + answer.nonce).authenticate(secret.key, shared)
+        let salt = SecretBytes(hello.nonce + answer.nonce)
+        pseudoRandomKey = salt.authenticate(secret.key, shared)
         self.cluster = cluster
     }
 
     private func key(_ label: String) -> SecretBytes {
-        pseudoRandomKey.expand(keyInfo(label, cluster, suffix: transcript))
+        pseudoRandomKey.expand(keyInfo(label: label, name: cluster, suffix: transcript))
     }
 
     private func expectedListenerMAC() -> SecretBytes {
@@ -39,11 +42,11 @@ struct HandshakeSchedule: Sendable, Redacted {
     }
 
     func listenerMAC() -> [UInt8] {
-        expectedListenerMAC().withUnsafeBytes { Array($0) }
+        expectedListenerMAC().copyBytes()
     }
 
     func dialerMAC(after listenerMAC: ArraySlice<UInt8>) -> [UInt8] {
-        expectedDialerMAC(after: listenerMAC).withUnsafeBytes { Array($0) }
+        expectedDialerMAC(after: listenerMAC).copyBytes()
     }
 
     /// Verifies the listener's MAC in constant time.

@@ -37,8 +37,12 @@ package struct ListenerHandshake: Sendable {
     /// the rate limiter, so that clients without a valid key ID cannot use up the allowed key agreements.
     /// - Complexity: A few comparisons. It allocates only for a rejection.
     package func refusal(of bytes: [UInt8]) -> ListenerStep? {
-        guard case .failure(let error) = validate(bytes) else { return nil }
-        return Self.rejection(for: error)
+        do {
+            _ = try validate(bytes)
+            return nil
+        } catch {
+            return Self.rejection(for: error)
+        }
     }
 
     /// Answers a hello. A second call returns `.close`.
@@ -51,7 +55,9 @@ package struct ListenerHandshake: Sendable {
             return .close(.outOfOrder)
         }
         do {
-            return .answer(try answer(validate(bytes).get()))
+            let hello = try validate(bytes)
+            let answerBytes = try answer(hello)
+            return .answer(answerBytes)
         } catch {
             return Self.rejection(for: error)
         }
@@ -69,10 +75,16 @@ package struct ListenerHandshake: Sendable {
     /// - Parameter bytes: The 32 bytes received.
     /// - Throws: ``HandshakeError``, after which the caller must close the connection without sending anything.
     package mutating func handle(finish bytes: [UInt8]) throws(HandshakeError) -> HandshakeResult {
-        defer { state = .ended }
-        guard case .waitingForFinish(let schedule, let mac, let result) = state else { throw .outOfOrder }
+        let previousState = state
+        state = .ended
+        guard case .waitingForFinish(let schedule, let mac, let result) = previousState else { throw .outOfOrder }
         guard bytes.count == HandshakeSize.finish else { throw .malformed }
-        let isAuthentic = schedule.map { $0.isDialerMAC(bytes, after: mac) } ?? bytes.isZero
+        let isAuthentic =
+            if let schedule {
+                schedule.isDialerMAC(bytes, after: mac)
+            } else {
+                bytes.isZero
+            }
         guard isAuthentic else { throw .wrongProof }
         return result
     }
@@ -86,50 +98,43 @@ package struct ListenerHandshake: Sendable {
         let cipher: FrameCiphers
     }
 
-    private func validate(_ bytes: [UInt8]) -> Result<ValidatedHello, HandshakeError> {
-        guard let hello = HelloMessage(bytes) else {
-            return .failure(.malformed)
-        }
+    private func validate(_ bytes: [UInt8]) throws(HandshakeError) -> ValidatedHello {
+        guard let hello = HelloMessage(bytes) else { throw .malformed }
+
         // Check the key ID first, so that a client without the secret learns nothing else. Key IDs are public, so timing does not matter.
-        guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else {
-            return .failure(.refused(.secret))
-        }
-        guard candidate.clusterTag == hello.clusterTag else {
-            return .failure(.refused(.cluster))
-        }
-        let low = max(hello.versionLow, configuration.versions.lowerBound)
-        let high = min(hello.versionHigh, configuration.versions.upperBound)
-        guard low <= high, hello.versionLow <= hello.versionHigh else {
-            return .failure(.refused(.version))
-        }
-        guard hello.id != .none, let role = hello.role else {
-            return .failure(.malformed)
-        }
+        guard let candidate = configuration.candidates.first(where: { $0.keyID == hello.keyID }) else { throw .refused(.secret) }
+        guard candidate.clusterTag == hello.clusterTag else { throw .refused(.cluster) }
+
+        let lowestVersion = max(hello.versionLow, configuration.versions.lowerBound)
+        let highestVersion = min(hello.versionHigh, configuration.versions.upperBound)
+        guard lowestVersion <= highestVersion, hello.versionLow <= hello.versionHigh else { throw .refused(.version) }
+        guard hello.id != .none, let role = hello.role else { throw .malformed }
+
         let cipher = configuration.ciphers.intersection(hello.ciphers).intersection(.aes256GCM)
-        guard configuration.isInsecure || !cipher.isEmpty else {
-            return .failure(.refused(.version))
-        }
-        return .success(ValidatedHello(hello: hello, candidate: candidate, role: role, version: high, cipher: cipher))
+        guard configuration.isInsecure || !cipher.isEmpty else { throw .refused(.version) }
+        return ValidatedHello(hello: hello, candidate: candidate, role: role, version: highestVersion, cipher: cipher)
     }
 
-    private mutating func answer(_ screened: ValidatedHello) throws(HandshakeError) -> [UInt8] {
-        let hello = screened.hello
+    /// Performs the key agreement, and returns the answer to send.
+    private mutating func answer(_ validated: ValidatedHello) throws(HandshakeError) -> [UInt8] {
+        let hello = validated.hello
         let localEntropy = entropy(!configuration.isInsecure)
         var answer = AnswerMessage(
-            version: screened.version,
-            cipher: screened.cipher,
-            keyID: screened.candidate.keyID,
+            version: validated.version,
+            cipher: validated.cipher,
+            keyID: validated.candidate.keyID,
             nonce: localEntropy.nonce,
             publicKey: localEntropy.publicKey,
             id: configuration.me
         )
+
         var schedule: HandshakeSchedule?
         if configuration.isInsecure {
             guard hello.publicKey.isZero else { throw .malformed }
         } else {
             guard let privateKey = localEntropy.privateKey else { throw .malformed }
             let keySchedule = try HandshakeSchedule(
-                secret: screened.candidate.secret,
+                secret: validated.candidate.secret,
                 cluster: configuration.cluster,
                 hello: hello,
                 answer: answer,
@@ -139,10 +144,11 @@ package struct ListenerHandshake: Sendable {
             answer.mac = keySchedule.listenerMAC()[...]
             schedule = keySchedule
         }
+
         let result = HandshakeResult(
             peer: hello.id,
-            role: screened.role,
-            version: screened.version,
+            role: validated.role,
+            version: validated.version,
             frameKeys: schedule?.frameKeys(),
             firstFrame: configuration.firstFrame
         )

@@ -40,30 +40,43 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
         try body(UnsafeRawBufferPointer(bytes))
     }
 
+    /// Returns a copy that is not wiped. Use it only for bytes that may be revealed, or that have to outlive this object.
+    func copyBytes() -> [UInt8] {
+        withUnsafeBytes { Array($0) }
+    }
+
     /// Returns the 32-byte HMAC-SHA256 of the concatenated parts, using these bytes as the key.
     func authenticate(_ parts: SecretBytes...) -> SecretBytes {
-        let message = SecretBytes(count: parts.reduce(0) { $0 + $1.count }) { message in
-            var rest = message[...]
+        let totalCount = parts.reduce(0) { total, part in total + part.count }
+        let message = SecretBytes(count: totalCount) { output in
+            var offset = 0
             for part in parts {
-                part.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: rest).copyMemory(from: $0) }
-                rest = rest.dropFirst(part.count)
+                part.copy(to: output, at: offset)
+                offset += part.count
             }
         }
         return Cryptography.hmac(key: self, message)
     }
 
     /// Performs HKDF-Expand (RFC 5869) with SHA-256, using these bytes as the pseudorandom key.
-    func expand(_ info: [UInt8], byteCount: Int = 32) -> SecretBytes {
+    func expand(_ info: [UInt8], byteCount: Int = Cryptography.sha256Bytes) -> SecretBytes {
         let info = SecretBytes(info)
         return SecretBytes(count: byteCount) { output in
             var block = SecretBytes([])
-            for (index, start) in stride(from: 0, to: byteCount, by: 32).enumerated() {
-                block = authenticate(block, info, SecretBytes([UInt8(truncatingIfNeeded: index + 1)]))
-                block.withUnsafeBytes { block in
-                    let target = UnsafeMutableRawBufferPointer(rebasing: output[start...])
-                    target.copyMemory(from: UnsafeRawBufferPointer(rebasing: block.prefix(target.count)))
-                }
+            var blockNumber: UInt8 = 0
+            for offset in stride(from: 0, to: byteCount, by: Cryptography.sha256Bytes) {
+                blockNumber &+= 1
+                block = authenticate(block, info, SecretBytes([blockNumber]))
+                block.copy(to: output, at: offset)
             }
+        }
+    }
+
+    /// Copies as many bytes as fit into `output`, starting at `offset`.
+    private func copy(to output: UnsafeMutableRawBufferPointer, at offset: Int) {
+        let target = UnsafeMutableRawBufferPointer(rebasing: output[offset...])
+        withUnsafeBytes { source in
+            target.copyMemory(from: UnsafeRawBufferPointer(rebasing: source.prefix(target.count)))
         }
     }
 }
@@ -71,8 +84,13 @@ package final class SecretBytes: @unchecked Sendable, Redacted {
 extension Collection<UInt8> {
     /// Compares the bytes with `secret` in constant time. The duration does not reveal where they differ.
     func isEqual(inConstantTime secret: SecretBytes) -> Bool {
-        secret.withUnsafeBytes { secret in
-            count == secret.count && zip(self, secret).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
+        guard count == secret.count else { return false }
+        return secret.withUnsafeBytes { secretBytes in
+            var differingBits: UInt8 = 0
+            for (byte, secretByte) in zip(self, secretBytes) {
+                differingBits |= byte ^ secretByte
+            }
+            return differingBits == 0
         }
     }
 }

@@ -18,9 +18,14 @@ package enum AddressResolver {
 
     /// The timeout for one resolution. For a service, it covers the lookup of the SRV records and of all their targets.
     package static let lookupTimeout = Duration.seconds(5)
+    /// The maximum number of SRV records that are read for one service.
     private static let servicesMax = 1024
+    /// The result of `peercache_services` if the name or its records do not exist.
+    private static let unknownServiceCode: CInt = -2
+    /// The number of lookups that can block at the same time.
+    private static let threadCount = 8
     private static let threads = {
-        let threads = NIOThreadPool(numberOfThreads: 8)
+        let threads = NIOThreadPool(numberOfThreads: threadCount)
         threads.start()
         return threads
     }()
@@ -37,25 +42,35 @@ package enum AddressResolver {
         until deadline: ContinuousClock.Instant = .now + lookupTimeout,
         lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
-        let results = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { try lookUp($0.host, $0.port) }
-        var addresses: [PeerAddress] = []
-        var known: Set<PeerAddress> = []
-        for case .success(let found)? in results {
-            addresses += found.filter { known.insert($0).inserted }
+        let results = await runConcurrently(hosts, until: deadline, known: { $0.isIPAddress ? [$0] : nil }) { address in
+            try lookUp(address.host, address.port)
         }
-        let errors = zip(hosts, results).compactMap { host, result -> AddressResolutionError? in
+
+        var addresses: [PeerAddress] = []
+        var seen: Set<PeerAddress> = []
+        var errors: [AddressResolutionError] = []
+        for (host, result) in zip(hosts, results) {
             switch result {
-            case .success:
-                nil
+            case .success(let found):
+                for address in found where !seen.contains(address) {
+                    seen.insert(address)
+                    addresses.append(address)
+                }
             case .failure(let error as AddressResolutionError):
-                error
+                errors.append(error)
             case .failure(let error):
-                AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false)
+                errors.append(AddressResolutionError(host: host.host, reason: "\(error)", isNameUnknown: false))
             case nil:
-                .timedOut(host.host)
+                errors.append(.timedOut(host.host))
             }
         }
-        guard var error = errors.first(where: { !$0.isNameUnknown }) ?? (addresses.isEmpty ? errors.first : nil) else { return addresses }
+
+        // Names that do not exist are an error only if no address was found.
+        if !addresses.isEmpty {
+            errors.removeAll { $0.isNameUnknown }
+        }
+        let failedLookup = errors.first { !$0.isNameUnknown }
+        guard var error = failedLookup ?? errors.first else { return addresses }
         error.found = addresses
         throw error
     }
@@ -70,10 +85,13 @@ package enum AddressResolver {
         lookUp: @escaping LookUp = systemLookUp
     ) async throws -> [PeerAddress] {
         let deadline = ContinuousClock.now + limit
-        let results = await runConcurrently([name], until: deadline) { try records(of: $0, serverPort) }
-        guard let targets = try results.first??.get() else {
+        let results = await runConcurrently([name], until: deadline) { name in
+            try serviceTargets(of: name, serverPort: serverPort)
+        }
+        guard let result = results[0] else {
             throw AddressResolutionError.timedOut(name)
         }
+        let targets = try result.get()
         return try await addresses(of: targets, until: deadline, lookUp: lookUp)
     }
 
@@ -85,17 +103,22 @@ package enum AddressResolver {
         known: (Input) -> Output? = { _ in nil },
         _ work: @escaping @Sendable (Input) throws -> Output
     ) async -> [Result<Output, any Error>?] {
-        var results = inputs.map { input in known(input).map { Result<Output, any Error>.success($0) } }
+        var results: [Result<Output, any Error>?] = inputs.map { input in
+            guard let output = known(input) else { return nil }
+            return .success(output)
+        }
         var missing = results.count { $0 == nil }
         if missing == 0 {
             return results
         }
+
         let (stream, continuation) = AsyncStream.makeStream(of: (Int, Result<Output, any Error>).self)
         for (index, input) in inputs.enumerated() where results[index] == nil {
             threads.submit { _ in
                 // If the deadline has passed, skip the work, because the caller is no longer waiting.
                 if ContinuousClock.now < deadline {
-                    continuation.yield((index, Result { try work(input) }))
+                    let result = Result { try work(input) }
+                    continuation.yield((index, result))
                 }
             }
         }
@@ -104,6 +127,7 @@ package enum AddressResolver {
             continuation.finish()
         }
         defer { timer.cancel() }
+
         for await (index, result) in stream {
             results[index] = result
             missing -= 1
@@ -114,18 +138,26 @@ package enum AddressResolver {
         return results
     }
 
-    private static func records(of name: String, _ serverPort: UInt16) throws -> [PeerAddress] {
+    // MARK: Blocking lookups
+
+    private static func serviceTargets(of name: String, serverPort: UInt16) throws -> [PeerAddress] {
         var records = [peercache_service](repeating: peercache_service(), count: servicesMax)
         var reason: UnsafePointer<CChar>?
         let found = peercache_services(name, serverPort, &records, CInt(servicesMax), &reason)
         guard found >= 0 else {
-            throw AddressResolutionError(host: name, reason: reason.map { String(cString: $0) } ?? "unknown", isNameUnknown: found == -2)
+            let description = reason.map { String(cString: $0) }
+            throw AddressResolutionError(host: name, reason: description ?? "unknown", isNameUnknown: found == unknownServiceCode)
         }
-        return records.prefix(min(Int(found), servicesMax)).map { PeerAddress(host: targetName($0), port: $0.port) }
+        return records.prefix(Int(found)).map { PeerAddress(host: targetName($0), port: $0.port) }
     }
 
     private static func targetName(_ record: peercache_service) -> String {
-        withUnsafeBytes(of: record.target) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+        withUnsafeBytes(of: record.target, string(fromNullTerminated:))
+    }
+
+    private static func string(fromNullTerminated buffer: UnsafeRawBufferPointer) -> String {
+        let bytes = buffer.prefix { $0 != 0 }
+        return String(decoding: bytes, as: UTF8.self)
     }
 
     #if canImport(Darwin)
@@ -135,6 +167,7 @@ package enum AddressResolver {
     private static let unknownNameCodes: [CInt] = [EAI_NONAME, -5]
     #endif
 
+    /// Resolves a name with `getaddrinfo`, which blocks the thread.
     package static let systemLookUp: LookUp = { host, port in
         var hints = addrinfo()
         hints.ai_family = AF_UNSPEC
@@ -153,26 +186,36 @@ package enum AddressResolver {
             )
         }
         defer { freeaddrinfo(list) }
+
         var found: [PeerAddress] = []
         var next = list
-        while let info = next {
-            var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-            if getnameinfo(info.pointee.ai_addr, info.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST) == 0 {
-                let bytes = text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-                let address = PeerAddress(host: String(decoding: bytes, as: UTF8.self), port: port)
-                if !found.contains(address) {
-                    found.append(address)
-                }
+        while let entry = next?.pointee {
+            next = entry.ai_next
+            guard let numericHost = numericHost(of: entry) else { continue }
+            let address = PeerAddress(host: numericHost, port: port)
+            if !found.contains(address) {
+                found.append(address)
             }
-            next = info.pointee.ai_next
         }
         return found
     }
 
+    private static func numericHost(of entry: addrinfo) -> String? {
+        var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+        let code = getnameinfo(entry.ai_addr, entry.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
+        guard code == 0 else { return nil }
+        return text.withUnsafeBytes(string(fromNullTerminated:))
+    }
+
+    // MARK: Routes
+
     /// Returns the local address that the system would use to reach `destination`. Connecting a UDP socket finds it without sending data.
     package static func localHost(towards destination: PeerAddress, group: any EventLoopGroup) async -> String? {
         guard let remote = try? SocketAddress(ipAddress: destination.host, port: Int(max(destination.port, 1))) else { return nil }
-        let bootstrap = DatagramBootstrap(group: group).channelInitializer { $0.eventLoop.makeCompletedFuture(.success($0.closeOnExec())) }
+        let bootstrap = DatagramBootstrap(group: group).channelInitializer { channel in
+            channel.closeOnExec()
+            return channel.eventLoop.makeSucceededVoidFuture()
+        }
         guard let channel = try? await bootstrap.connect(to: remote).get() else { return nil }
         let host = channel.localAddress?.ipAddress
         try? await channel.close()

@@ -15,6 +15,24 @@ package final class ConnectionDirectory: Sendable {
         var peers: [PeerID] = []
         /// The time at which each disconnected peer lost its connection, in monotonic nanoseconds.
         var disconnectedAt: [PeerID: Int64] = [:]
+
+        /// Stops routing requests to the connection. It stays in `byID`.
+        mutating func stopRouting(to connection: PeerConnection) {
+            let peer = connection.peer
+            byPeer[peer]?.removeAll { $0 === connection }
+            if byPeer[peer]?.isEmpty == true {
+                byPeer[peer] = nil
+                disconnectedAt[peer] = ClusterClock.monotonicNanoseconds
+            }
+            rebuildSortedLists()
+        }
+
+        /// Derives `all` and `peers` from `byPeer`.
+        mutating func rebuildSortedLists() {
+            let sortedByPeer = byPeer.sorted { $0.key < $1.key }
+            all = sortedByPeer.compactMap(\.value.first)
+            peers = all.map(\.peer)
+        }
     }
 
     private let state = Lock(State())
@@ -29,13 +47,17 @@ package final class ConnectionDirectory: Sendable {
     package func connection(to peer: PeerID) -> PeerConnection? {
         state.withLock { state in
             let index = state.peers.partitioningIndex { $0 >= peer }
-            return index < state.peers.count && state.peers[index] == peer ? state.all[index] : nil
+            guard index < state.peers.count, state.peers[index] == peer else { return nil }
+            return state.all[index]
         }
     }
 
     /// Returns the time at which a member lost its connection, in monotonic nanoseconds. `nil` if the peer is connected or not a member.
     package func disconnectedSince(_ peer: PeerID) -> Int64? {
-        state.withLock { $0.byPeer[peer] == nil ? $0.disconnectedAt[peer] : nil }
+        state.withLock { state in
+            guard state.byPeer[peer] == nil else { return nil }
+            return state.disconnectedAt[peer]
+        }
     }
 
     /// Records which of the members are disconnected, and forgets the disconnection times of all other peers.
@@ -68,13 +90,23 @@ package final class ConnectionDirectory: Sendable {
 
     /// The number of open connections to a peer, including those that have been replaced and are still draining. O(connections).
     package func connectionCount(to peer: PeerID) -> Int {
-        state.withLock { $0.byID.values.count { $0.peer == peer } }
+        state.withLock { state in
+            state.byID.values.count { $0.peer == peer }
+        }
     }
 
     /// The number of unencrypted connections, including connections from observers. O(connections).
-    package var plainCount: Int { state.withLock { $0.byID.values.count { $0.isPlain } } }
+    package var plainCount: Int {
+        state.withLock { state in
+            state.byID.values.count { $0.isPlain }
+        }
+    }
 
-    package var observerCount: Int { state.withLock { $0.byID.values.count { $0.role == .observer } } }
+    package var observerCount: Int {
+        state.withLock { state in
+            state.byID.values.count { $0.role == .observer }
+        }
+    }
 
     func add(_ connection: PeerConnection) {
         state.withLock { state in
@@ -82,7 +114,7 @@ package final class ConnectionDirectory: Sendable {
             guard connection.role == .peer else { return }
             state.byPeer[connection.peer, default: []].append(connection)
             state.disconnectedAt[connection.peer] = nil
-            Self.refresh(&state)
+            state.rebuildSortedLists()
         }
         changes.notify()
     }
@@ -91,7 +123,7 @@ package final class ConnectionDirectory: Sendable {
     func retire(_ id: ConnectionID) {
         state.withLock { state in
             if let connection = state.byID[id] {
-                Self.remove(connection, from: &state)
+                state.stopRouting(to: connection)
             }
         }
     }
@@ -102,29 +134,16 @@ package final class ConnectionDirectory: Sendable {
             if state.byID[connection.id] === connection {
                 state.byID[connection.id] = nil
             }
-            Self.remove(connection, from: &state)
+            state.stopRouting(to: connection)
         }
     }
 
     /// Removes and returns all connections, sorted by connection ID.
     func takeAll() -> [PeerConnection] {
         state.withLock { state in
-            defer { state = State() }
-            return state.byID.sorted { $0.key < $1.key }.map(\.value)
+            let connections = state.byID.values.sorted { $0.id < $1.id }
+            state = State()
+            return connections
         }
-    }
-
-    private static func remove(_ connection: PeerConnection, from state: inout State) {
-        state.byPeer[connection.peer]?.removeAll { $0 === connection }
-        if state.byPeer[connection.peer]?.isEmpty == true {
-            state.byPeer[connection.peer] = nil
-            state.disconnectedAt[connection.peer] = ClusterClock.monotonicNanoseconds
-        }
-        refresh(&state)
-    }
-
-    private static func refresh(_ state: inout State) {
-        state.all = state.byPeer.sorted { $0.key < $1.key }.compactMap(\.value.first)
-        state.peers = state.all.map(\.peer)
     }
 }

@@ -7,8 +7,10 @@ final class MembershipDriver: Sendable {
     private struct State {
         var machine: GossipMachine
         var timer: Scheduled<Void>?
+        /// The deadline for which `timer` was set.
         var deadline: Instant?
-        var version: UInt64?
+        /// The version of the last member list that was passed to the transport.
+        var publishedVersion: UInt64?
         var isStopped = false
     }
 
@@ -60,35 +62,40 @@ final class MembershipDriver: Sendable {
 
     var myRecord: MemberRecord { state.withLock { $0.machine.me } }
 
+    /// Passes one input to the machine. Its effects are executed after the lock is released, because they may read the member list.
     private func step(_ input: GossipMachine.Input) {
         let now = transport.clock.now()
         var effects: [GossipMachine.Effect] = []
-        let changed: MembershipView? = state.withLock { state in
+        let changedView: MembershipView? = state.withLock { state in
             guard !state.isStopped else { return nil }
             state.machine.handle(input, now: now, into: &effects)
-            schedule(&state, now)
+            updateTimer(&state, now: now)
             let view = state.machine.snapshot()
-            guard view.version != state.version else { return nil }
-            state.version = view.version
+            guard view.version != state.publishedVersion else { return nil }
+            state.publishedVersion = view.version
             return view
         }
         for effect in effects {
             transport.perform(effect)
         }
-        transport.membershipDidStep(changed)
+        transport.membershipDidStep(changedView)
     }
 
-    private func schedule(_ state: inout State, _ now: Instant) {
+    /// Sets the timer to the machine's next deadline, unless it is already running for that deadline.
+    private func updateTimer(_ state: inout State, now: Instant) {
         let deadline = state.machine.nextDeadline
         guard deadline != state.deadline || state.timer == nil else { return }
         state.timer?.cancel()
         state.deadline = deadline
-        state.timer = deadline.map { deadline in
-            let wait = max(0, deadline.nanoseconds - now.nanoseconds)
-            return loop.scheduleTask(in: .nanoseconds(wait)) {
-                self.state.withLock { $0.timer = nil }
-                self.step(.tick)
-            }
+        guard let deadline else {
+            state.timer = nil
+            return
+        }
+
+        let wait = max(0, deadline.nanoseconds - now.nanoseconds)
+        state.timer = loop.scheduleTask(in: .nanoseconds(wait)) {
+            self.state.withLock { $0.timer = nil }
+            self.step(.tick)
         }
     }
 }

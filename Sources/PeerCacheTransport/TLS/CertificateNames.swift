@@ -1,12 +1,17 @@
 /// The DNS names that are accepted in peer certificates, such as `shop.internal` or `*.shop.internal`. A `*` matches one label.
 package struct CertificateNames: Sendable {
     package static let countMax = 1024
+    /// The maximum length of a DNS name.
+    private static let nameBytesMax = 253
+    /// The bit that distinguishes a lower-case ASCII letter from its capital.
+    private static let lowerCaseBit: UInt8 = 0x20
+
     private let names: Set<String>
 
     /// - Parameter texts: 1...1,024 names. Case and a trailing dot are ignored.
     /// - Throws: ``SecurityConfigurationError`` if the number of names or one of the names is invalid.
     package init(_ texts: [String]) throws(SecurityConfigurationError) {
-        guard 1...Self.countMax ~= texts.count else {
+        guard (1...Self.countMax).contains(texts.count) else {
             throw SecurityConfigurationError(
                 message: "security: .mutualTLS has \(texts.count) names; list 1...\(Self.countMax) names to accept in peer certificates"
             )
@@ -31,12 +36,13 @@ package struct CertificateNames: Sendable {
             return true
         }
         guard let dot = name.firstIndex(of: "."), dot != name.startIndex else { return false }
-        return names.contains("*" + name[dot...])
+        let wildcardName = "*" + name[dot...]
+        return names.contains(String(wildcardName))
     }
 
     /// Returns the name in lower case and without a trailing dot, or `nil` if its length or characters are invalid for a DNS name.
     private static func normalized(_ name: some Collection<UInt8>) -> String? {
-        guard 1...253 ~= name.count else { return nil }
+        guard (1...nameBytesMax).contains(name.count) else { return nil }
         var bytes = [UInt8](name)
         if bytes.count > 1, bytes.last == UInt8(ascii: ".") {
             bytes.removeLast()
@@ -44,7 +50,7 @@ package struct CertificateNames: Sendable {
         for index in bytes.indices {
             switch bytes[index] {
             case UInt8(ascii: "A")...UInt8(ascii: "Z"):
-                bytes[index] |= 0x20
+                bytes[index] |= lowerCaseBit
             case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"):
                 break
             case UInt8(ascii: "."), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "*"):
@@ -58,8 +64,11 @@ package struct CertificateNames: Sendable {
 
     /// Whether the name is a valid pattern. A wildcard must be the entire first label, and at least one label must follow it.
     private static func isPattern(_ name: String) -> Bool {
-        let labels = name.split(separator: ".", omittingEmptySubsequences: false)
-        let rest = labels.first == "*" ? labels.dropFirst() : labels[...]
-        return !rest.isEmpty && rest.allSatisfy { !$0.isEmpty && !$0.contains("*") }
+        var labels = name.split(separator: ".", omittingEmptySubsequences: false)
+        if labels.first == "*" {
+            labels.removeFirst()
+        }
+        guard !labels.isEmpty else { return false }
+        return labels.allSatisfy { !$0.isEmpty && !$0.contains("*") }
     }
 }

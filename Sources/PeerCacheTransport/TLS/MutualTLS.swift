@@ -53,12 +53,18 @@ package final class MutualTLS: Sendable {
         self.logger = logger
         names = try CertificateNames(files.names)
         let contents = try PEMContents(files)
-        state = Lock(State(contents: contents, context: try contents.context(files, logger)))
+        let context = try contents.makeContext(files: files, logger: logger)
+        state = Lock(State(contents: contents, context: context))
     }
 
     /// Reloads the files periodically until cancelled. They are not read for each new connection, because that could block an event loop.
     package func reloadPeriodically() async {
-        while (try? await ClusterClock.sleep(for: reloadInterval)) != nil {
+        while true {
+            do {
+                try await ClusterClock.sleep(for: reloadInterval)
+            } catch {
+                return
+            }
             reload()
         }
     }
@@ -69,15 +75,12 @@ package final class MutualTLS: Sendable {
         do throws(SecurityConfigurationError) {
             let contents = try PEMContents(files)
             guard contents != state.withLock({ $0.contents }) else { return }
-            let context = try contents.context(files, logger)
+            let context = try contents.makeContext(files: files, logger: logger)
             state.withLock { $0 = State(contents: contents, context: context) }
             logger.info("Reloaded the certificate files; new connections use them", metadata: ["peercache.file": "\(files.certificate)"])
         } catch {
-            let isNew = state.withLock { state in
-                defer { state.lastError = error.message }
-                return state.lastError != error.message
-            }
-            if isNew {
+            let previousError = state.withLock { exchange(&$0.lastError, with: error.message) }
+            if previousError != error.message {
                 logger.warning(
                     "Failed to reload the changed certificate files; keeping the old ones",
                     metadata: [LogKey.error.rawValue: "\(error)"]

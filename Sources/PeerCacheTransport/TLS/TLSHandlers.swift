@@ -12,6 +12,8 @@ enum Preface {
     static let tls: UInt8 = 0x16
     /// A fatal `protocol_version` alert. A peer that does not use TLS sends it in response to a TLS client.
     static let alert: [UInt8] = [0x15, 3, 3, 0, 2, 2, 70]
+    /// The first byte of an HTTP response.
+    static let http = UInt8(ascii: "H")
 }
 
 #if TLS
@@ -23,10 +25,15 @@ final class TLSPreface: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
+    private enum State {
+        case waitingForFirstByte
+        case accepted
+        case refused
+    }
+
     private let isDialer: Bool
     private let allowsKeyAgreement: (String) -> Bool
-    private var isAccepted = false
-    private var isRefused = false
+    private var state = State.waitingForFirstByte
 
     init(isDialer: Bool, allowsKeyAgreement: @escaping (String) -> Bool) {
         self.isDialer = isDialer
@@ -34,28 +41,38 @@ final class TLSPreface: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isRefused {
+        switch state {
+        case .waitingForFirstByte:
+            checkFirstRead(context: context, data: data)
+        case .accepted:
+            context.fireChannelRead(data)
+        case .refused:
+            break
+        }
+    }
+
+    private func checkFirstRead(context: ChannelHandlerContext, data: NIOAny) {
+        let bytes = unwrapInboundIn(data)
+        guard let firstByte = bytes.readableBytesView.first else { return }
+        guard firstByte == Preface.tls else {
+            state = .refused
+            if !isDialer {
+                let refusal = ByteBuffer(bytes: AnswerMessage(refusal: .encryption).bytes)
+                context.writeAndFlush(wrapOutboundOut(refusal), promise: nil)
+            }
+            let reason: ForeignReason = firstByte == Preface.http ? .http : .encryption
+            context.fireErrorCaught(TLSRejection(reason: reason))
+            context.close(promise: nil)
             return
         }
-        if isAccepted {
-            return context.fireChannelRead(data)
-        }
-        let bytes = unwrapInboundIn(data)
-        guard let first = bytes.readableBytesView.first else { return }
-        guard first == Preface.tls else {
-            isRefused = true
-            if !isDialer {
-                context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: AnswerMessage(refusal: .encryption).bytes)), promise: nil)
-            }
-            context.fireErrorCaught(TLSRejection(reason: first == UInt8(ascii: "H") ? .http : .encryption))
-            return context.close(promise: nil)
-        }
+
         // Rate-limit TLS handshakes, because the listener must compute a signature before the client has authenticated.
         guard isDialer || allowsKeyAgreement(context.remoteAddress?.ipAddress ?? "") else {
-            isRefused = true
-            return context.close(promise: nil)
+            state = .refused
+            context.close(promise: nil)
+            return
         }
-        isAccepted = true
+        state = .accepted
         context.fireChannelRead(data)
     }
 }
@@ -75,7 +92,8 @@ final class CertificateGate: ChannelInboundHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case .handshakeCompleted? = event as? TLSUserEvent {
-            isOpen = isPeer(try? context.pipeline.syncOperations.nioSSL_peerCertificate())
+            let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
+            isOpen = hasAcceptedName(certificate)
             if !isOpen {
                 refuse(context)
             }
@@ -83,18 +101,22 @@ final class CertificateGate: ChannelInboundHandler {
         context.fireUserInboundEventTriggered(event)
     }
 
-    private func isPeer(_ certificate: NIOSSLCertificate?) -> Bool {
+    private func hasAcceptedName(_ certificate: NIOSSLCertificate?) -> Bool {
+        guard let certificate else { return false }
         // This underscored API may be renamed in a later release, but the only alternative is to parse the certificate.
-        certificate?._subjectAlternativeNames().contains { $0.nameType == .dnsName && names.contains($0.contents) } ?? false
+        let alternativeNames = certificate._subjectAlternativeNames()
+        return alternativeNames.contains { $0.nameType == .dnsName && names.contains($0.contents) }
     }
 
     private func refuse(_ context: ChannelHandlerContext) {
-        guard isDialer else {
+        if isDialer {
+            context.fireErrorCaught(TLSRejection(reason: .certificate))
+            context.close(promise: nil)
+        } else {
             // The dialer believes that the TLS handshake succeeded, so send it the reason for the rejection.
-            return context.channel.close(after: ByteBuffer(bytes: AnswerMessage(refusal: .certificate).bytes), within: .seconds(1))
+            let refusal = ByteBuffer(bytes: AnswerMessage(refusal: .certificate).bytes)
+            context.channel.close(after: refusal, within: .seconds(1))
         }
-        context.fireErrorCaught(TLSRejection(reason: .certificate))
-        context.close(promise: nil)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
