@@ -57,6 +57,7 @@ extension GossipMachine {
         if let target = nextTargetInRound() {
             return target
         }
+        // The new round had no present member either, and is now used up.
         startProbeRound()
         return nil
     }
