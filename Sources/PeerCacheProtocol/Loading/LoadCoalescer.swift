@@ -1,22 +1,5 @@
 package import PeerCacheCore
 
-/// The key that a load is for. This struct owns a copy of the key's bytes.
-package struct LoadKey: Hashable, Sendable {
-    package var cache: UInt16
-    package var bytes: [UInt8]
-    /// The placement's digest. If the placement changes during a load, the result is not stored, so later callers must start a new load.
-    package var placement: UInt64
-    /// The key's hash, computed with its cache's secret.
-    package var hash: UInt64
-
-    package init(cache: UInt16, bytes: [UInt8], placement: UInt64 = 0, hash: UInt64 = 0) {
-        self.cache = cache
-        self.bytes = bytes
-        self.placement = placement
-        self.hash = hash
-    }
-}
-
 package typealias WaiterID = UInt64
 
 /// Coalesces misses, so that each key has one load with any number of waiters. The loading peer carries out the returned effects.
@@ -306,54 +289,5 @@ package struct LoadCoalescer: Sendable {
             leases[leaseholder] = nil
         }
         return load
-    }
-}
-
-/// Pauses the reloading of keys whose last reload failed. During a pause, readers get the cached value. Only a limited number of keys can
-/// be paused. If the table is full, other failing keys are reloaded on every read.
-package struct LoadBackoff: Sendable {
-    private struct Pause {
-        var end: Instant
-        var length: Duration
-    }
-
-    /// The length of the first pause. Each further failure doubles it, up to ``longest``.
-    package static let first = Duration.seconds(1)
-    package static let longest = Duration.seconds(30)
-    /// How often `recent` replaces `previous`. A pause must be remembered after it ends, so that the key's next failure can double it.
-    private static let generationLength = Duration.seconds(60)
-    /// The maximum number of keys per generation.
-    package static let countMax = 32_768
-
-    /// The pauses, indexed by key hash. Keys with the same hash share a pause. The pauses are kept in two generations, so that old pauses
-    /// can be dropped all at once without a scan.
-    private var recent: [UInt64: Pause] = [:]
-    private var previous: [UInt64: Pause] = [:]
-    private var rotatedAt = Instant.zero
-
-    package func isPaused(_ key: UInt64, at now: Instant) -> Bool {
-        (recent[key] ?? previous[key]).map { now < $0.end } ?? false
-    }
-
-    package mutating func failed(_ key: UInt64, at now: Instant) {
-        guard recent.count < Self.countMax || recent[key] != nil else { return }
-        let length = (recent[key] ?? previous[key]).map { min($0.length * 2, Self.longest) } ?? Self.first
-        recent[key] = Pause(end: now + length, length: length)
-    }
-
-    package mutating func succeeded(_ key: UInt64) {
-        if !recent.isEmpty {
-            recent[key] = nil
-        }
-        if !previous.isEmpty {
-            previous[key] = nil
-        }
-    }
-
-    package mutating func tick(at now: Instant) {
-        guard now - rotatedAt >= Self.generationLength else { return }
-        previous = recent
-        recent = [:]
-        rotatedAt = now
     }
 }

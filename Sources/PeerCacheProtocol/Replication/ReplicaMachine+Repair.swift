@@ -122,19 +122,3 @@ extension ReplicaMachine {
         }
     }
 }
-
-extension SortedMap<PeerID, SlotSet> {
-    /// Inserts a slot in place. A `SlotSet` takes 2 KiB, so copying it for each insertion would be slow.
-    mutating func insert(_ slot: Slot, for peer: PeerID) {
-        if change(peer, { $0.insert(slot) }) == nil {
-            self[peer] = SlotSet([slot])
-        }
-    }
-}
-
-extension Array {
-    /// Splits the array into consecutive slices of at most `size` elements.
-    package func slices(of size: Int) -> [ArraySlice<Element>] {
-        stride(from: 0, to: count, by: size).map { self[$0...].prefix(size) }
-    }
-}

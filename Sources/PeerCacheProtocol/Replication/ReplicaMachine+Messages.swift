@@ -1,29 +1,4 @@
 package import PeerCacheCore
-package import PeerCacheStore
-
-/// The intervals and limits of a ``ReplicaMachine``.
-package struct ReplicaConfiguration: Hashable, Sendable {
-    /// The delay before a request is retried if the receiver had a different placement.
-    package var placementMismatchRetry: Duration = .milliseconds(10)
-    /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
-    package var retryAfter: Duration = .milliseconds(250)
-    /// The interval at which a replica polls an owner to find out whether the owner has finished its takeover.
-    package var ownerPollInterval: Duration = .milliseconds(100)
-    /// How long copies stay usable while no member owns any slot.
-    package var ownerlessLimit: Duration = .seconds(10)
-    /// The combined rate of all background transfers to this peer.
-    package var transferBytesPerSecond = 64 << 20
-    /// The time that anti-entropy takes to compare every slot with its replicas.
-    package var repairCycle: Duration = .seconds(240)
-    package var repairEvery: Duration = .seconds(1)
-    /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
-    package var recheckDelay: Duration = .seconds(2)
-    /// The maximum number of buckets that can wait for a repair.
-    package var differingBucketsMax = 4_096
-    package var repairsMax = 4
-
-    package init() {}
-}
 
 extension ReplicaMachine {
     package typealias CallID = UInt64
@@ -95,30 +70,5 @@ extension ReplicaMachine {
         case keepOnly(StaleCoverage)
         /// Discard all entries and stop accepting new ones.
         case discard
-    }
-}
-
-extension ByteStore {
-    /// Carries out a ``ReplicaMachine/StoreChange``. After `discard`, the driver also frees the slot unless a strict cache still uses it.
-    package func apply(_ change: ReplicaMachine.StoreChange, to slot: Slot, caches: [(index: CacheIndex, copies: Int, ackedBy: Int)]) {
-        func affects(_ cache: CacheIndex, rank: Int = .max) -> Bool {
-            caches.contains { $0.index == cache && $0.copies <= rank }
-        }
-        switch change {
-        case .adopt:
-            adopt(slot)
-        case .beginReplacement:
-            endTransfer(slot) { affects($0) }
-            beginTransfer(slot, caches.map(\.index))
-        case .endReplacement:
-            endTransfer(slot) { affects($0) }
-        case .release(let rank):
-            release(slot) { affects($0, rank: rank) }
-        case .keepOnly(let coverage):
-            let uncovered = caches.filter { !coverage.includesCache(copies: $0.copies, ackedBy: $0.ackedBy) }
-            release(slot, keepsTombstones: true) { cache in uncovered.contains { $0.index == cache } }
-        case .discard:
-            release(slot) { affects($0) }
-        }
     }
 }

@@ -1,0 +1,87 @@
+package import PeerCacheCore
+
+/// The open voter lists of one slot. Lists with the same voters are merged, because they would close at the same time.
+package struct OpenLists: Hashable, Sendable {
+    package private(set) var lists: [VoterList] = []
+
+    package init(_ lists: [VoterList] = []) {
+        self.lists = lists
+    }
+
+    package var isEmpty: Bool { lists.isEmpty }
+
+    package subscript(voters: [PeerID]) -> VoterList? { lists.first { $0.voters == voters } }
+
+    /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
+    /// - Returns: Whether the open lists have changed.
+    @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
+        // This runs for every list of every slot in a seal, so it avoids copies and compares the checksums before the voters.
+        guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
+            // Copy the reported list instead of building a new one. All slots then share its arrays, which makes comparisons cheap.
+            var received = list
+            received.adoptedAt = 0
+            received.votedPlacements = []
+            received.votedAt = []
+            lists.append(received)
+            return true
+        }
+        lists[position].merge(since: list.since)
+        if lists[position].closingPlacements.isEmpty {
+            return false
+        }
+        let known = lists[position].closingPlacements
+        if known == list.closingPlacements, known.count <= VoterList.placementsMax {
+            return false
+        }
+        var closers: [UInt64] = []
+        if !list.closingPlacements.isEmpty {
+            closers = known + list.closingPlacements.filter { !known.contains($0) }
+            if closers.count > VoterList.placementsMax {
+                closers = []
+            }
+        }
+        lists[position].closingPlacements = closers
+        return closers != known
+    }
+
+    /// Records that this peer is leaving a placement.
+    /// - Parameters:
+    ///   - votedAt: The time of this peer's last vote under that placement, or `nil` if it did not vote.
+    ///   - shared: The lists already recorded for other slots. Equal lists share their arrays, which makes comparing them cheap.
+    mutating func leave(
+        _ voters: [PeerID],
+        adoptedAt: UInt64,
+        since: UInt64,
+        _ placement: UInt64,
+        votedAt: UInt64?,
+        shared: inout Set<VoterList>
+    ) {
+        let since = max(since, votedAt ?? 0)
+        var list = self[voters.sorted()] ?? VoterList(voters: voters, since: since)
+        list.merge(since: since)
+        list.adoptedAt = adoptedAt
+        list.closingPlacements = []
+        if let votedAt {
+            // A placement's digest can recur after departed members are purged. A duplicate would count this peer as two voters.
+            if let position = list.votedPlacements.firstIndex(of: placement) {
+                list.votedPlacements.remove(at: position)
+                list.votedAt.remove(at: position)
+            }
+            list.votedPlacements = (list.votedPlacements + [placement]).suffix(VoterList.placementsMax)
+            list.votedAt = (list.votedAt + [votedAt]).suffix(VoterList.placementsMax)
+        }
+        lists.removeAll { $0.voters == list.voters }
+        lists.append(shared.insert(list).memberAfterInsert)
+    }
+
+    mutating func dropUnvoted() {
+        lists.removeAll { $0.votedPlacements.isEmpty }
+    }
+
+    /// Records that the placements in `closers` replaced these lists (see ``VoterList/closingPlacements``).
+    mutating func close(by closers: [UInt64]) {
+        for position in lists.indices {
+            lists[position].closingPlacements = closers
+        }
+    }
+}

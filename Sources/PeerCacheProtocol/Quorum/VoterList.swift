@@ -1,0 +1,63 @@
+package import PeerCacheCore
+
+/// The voters of a slot under an earlier placement. The list is *open* while these voters may still form a quorum, and *closed* afterwards.
+/// Peers send these lists to each other in seals. The peer that sends a list is called the *reporter*.
+package struct VoterList: Hashable, Sendable {
+    /// The maximum number of placements that are remembered per list.
+    package static let placementsMax = 4
+
+    /// The voters' IDs, in ascending order.
+    package let voters: [PeerID]
+    /// The time at which the reporter switched to a placement with these voters, or zero if it never did. If the reporter discarded the
+    /// slot after this time, it no longer has the data that it stored as one of these voters.
+    package var adoptedAt: UInt64
+    /// The digests of the placements under which the reporter voted as one of these voters, oldest first.
+    package var votedPlacements: [UInt64]
+    /// For each placement in `votedPlacements`, the time at which the reporter last started voting on a slot. Zero means unknown.
+    package var votedAt: [UInt64]
+    /// The list's time, which puts voter lists in order. Any vote after this time belongs to a newer list. All times are clock readings.
+    ///
+    /// A reporter sends the latest of three times:
+    /// - when it switched to the list's placement
+    /// - when it last voted under that placement
+    /// - when the last vote under an older placement was cast, as far as it knows
+    ///
+    /// The receiver keeps the latest time that any reporter has sent. The value is zero if some reporter sent no time.
+    package var since: UInt64
+    /// The placements that replaced this list. Under each of these placements, some peer sealed enough of `voters` and started voting. The
+    /// list counts as closed when every one of these placements has had votes from enough peers.
+    package var closingPlacements: [UInt64]
+
+    package init(
+        voters: [PeerID],
+        since: UInt64 = 0,
+        adoptedAt: UInt64 = 0,
+        votedPlacements: [UInt64] = [],
+        votedAt: [UInt64] = [],
+        closingPlacements: [UInt64] = []
+    ) {
+        self.voters = voters.sorted()
+        votersSum = voters.reduce(0) { $0 &+ $1.low }
+        self.since = since
+        self.adoptedAt = adoptedAt
+        self.votedPlacements = votedPlacements
+        self.votedAt = votedAt
+        self.closingPlacements = closingPlacements
+    }
+
+    /// A checksum of the voters that is cheaper to hash than the array. Different sets of voters rarely share it.
+    let votersSum: UInt64
+
+    /// A hash that is cheap to compute, because hundreds of thousands of lists are hashed after a membership change.
+    var fingerprint: UInt64 {
+        ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closingPlacements.last ?? 0) &+ (votedAt.last ?? 0)
+    }
+
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(fingerprint)
+    }
+
+    mutating func merge(since other: UInt64) {
+        since = since == 0 || other == 0 ? 0 : max(since, other)
+    }
+}

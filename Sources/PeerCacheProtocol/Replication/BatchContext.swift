@@ -1,0 +1,74 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// What the store must know about the caches and the placement to apply a transfer batch from another peer.
+package struct BatchContext {
+    /// Returns the local cache with this name. Entries of unknown caches are skipped.
+    package var cache: (_ name: UnsafeRawBufferPointer) -> CacheIndex?
+    /// Whether this peer stores this cache's entries in this slot.
+    package var isReplica: (CacheIndex, Slot) -> Bool
+    /// Whether the sender's data is authoritative for the cache. If it is not, this peer ignores the sender's watermarks, and keeps local
+    /// entries that the sender lacks.
+    package var isSourceAuthoritative: (CacheIndex, Slot) -> Bool
+    /// Whether a stale sender may contribute to the cache.
+    package var isCovered: (CacheIndex, StaleCoverage) -> Bool = { _, _ in false }
+    package var hash: (CacheIndex, UnsafeRawBufferPointer) -> UInt64
+    /// Returns `false` for a stamp that is too far in the future.
+    package var accepts: (Stamp) -> Bool
+    package var now: Tick
+    /// Whether entries of unknown caches raise their bucket's watermark, as if they had been stored and evicted. Voters set this.
+    package var evictsUnknownCaches: Bool
+
+    package init(
+        cache: @escaping (UnsafeRawBufferPointer) -> CacheIndex?,
+        isReplica: @escaping (CacheIndex, Slot) -> Bool,
+        isSourceAuthoritative: @escaping (CacheIndex, Slot) -> Bool = { _, _ in true },
+        hash: @escaping (CacheIndex, UnsafeRawBufferPointer) -> UInt64,
+        accepts: @escaping (Stamp) -> Bool,
+        now: Tick,
+        evictsUnknownCaches: Bool = false
+    ) {
+        self.cache = cache
+        self.isReplica = isReplica
+        self.hash = hash
+        self.accepts = accepts
+        self.now = now
+        self.evictsUnknownCaches = evictsUnknownCaches
+        self.isSourceAuthoritative = isSourceAuthoritative
+    }
+
+    func accepts(_ bucket: PayloadDecoder.Bucket) -> Bool {
+        accepts(bucket.watermark) && bucket.cacheWatermarks.allSatisfy { accepts($0.stamp) }
+    }
+
+    /// Returns the batch's per-cache watermarks. The sender includes one for each cache that it is still fetching. A voter gets an empty
+    /// result, because voters use the bucket's watermark, which is at least as high as the per-cache ones.
+    func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
+        guard !evictsUnknownCaches else { return [:] }
+        return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
+            if let cache = caches[found.cache] {
+                cacheWatermarks[cache] = found.stamp
+            }
+        }
+    }
+
+    /// Returns the highest stamp of any entry in the bucket that belongs to an unknown cache.
+    func highestUnknownCacheStamp(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
+        guard evictsUnknownCaches else { return .zero }
+        return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
+    }
+
+    /// Returns the bucket's entries that this peer should store, oldest first. An entry may expire or be evicted as soon as it is stored,
+    /// which raises the watermark. If older entries came after it, the watermark would reject them.
+    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
+        bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
+            guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
+            let id = KeyID(hash: hash(cache, entry.key), cache: cache)
+            guard id.bucket == bucket.index, accepts(entry.stamp) else {
+                refused += 1
+                return nil
+            }
+            return (entry, id)
+        }
+    }
+}

@@ -1,0 +1,23 @@
+/// The intervals and limits of a ``ReplicaMachine``.
+package struct ReplicaConfiguration: Hashable, Sendable {
+    /// The delay before a request is retried if the receiver had a different placement.
+    package var placementMismatchRetry: Duration = .milliseconds(10)
+    /// The delay before a failed transfer is retried, and the interval between notices of missed writes.
+    package var retryAfter: Duration = .milliseconds(250)
+    /// The interval at which a replica polls an owner to find out whether the owner has finished its takeover.
+    package var ownerPollInterval: Duration = .milliseconds(100)
+    /// How long copies stay usable while no member owns any slot.
+    package var ownerlessLimit: Duration = .seconds(10)
+    /// The combined rate of all background transfers to this peer.
+    package var transferBytesPerSecond = 64 << 20
+    /// The time that anti-entropy takes to compare every slot with its replicas.
+    package var repairCycle: Duration = .seconds(240)
+    package var repairEvery: Duration = .seconds(1)
+    /// A bucket that differs is compared again after this time, because the difference may be a write in flight.
+    package var recheckDelay: Duration = .seconds(2)
+    /// The maximum number of buckets that can wait for a repair.
+    package var differingBucketsMax = 4_096
+    package var repairsMax = 4
+
+    package init() {}
+}

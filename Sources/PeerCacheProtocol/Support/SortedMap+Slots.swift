@@ -1,0 +1,10 @@
+internal import PeerCacheCore
+
+extension SortedMap<PeerID, SlotSet> {
+    /// Inserts a slot in place. A `SlotSet` takes 2 KiB, so copying it for each insertion would be slow.
+    mutating func insert(_ slot: Slot, for peer: PeerID) {
+        if change(peer, { $0.insert(slot) }) == nil {
+            self[peer] = SlotSet([slot])
+        }
+    }
+}
