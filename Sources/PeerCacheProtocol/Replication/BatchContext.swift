@@ -1,6 +1,15 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
+/// An entry of a transfer batch, together with the ID that its key has in the local store.
+struct BatchEntry {
+    let entry: WireEntry
+    let id: KeyID
+
+    /// A copy of the key that outlives the batch.
+    var ownedKey: OwnedKey { OwnedKey(cache: id.cache, bytes: Array(entry.key)) }
+}
+
 /// What the store must know about the caches and the placement to apply a transfer batch from another peer.
 package struct BatchContext {
     /// Returns the local cache with this name. Entries of unknown caches are skipped.
@@ -45,30 +54,63 @@ package struct BatchContext {
     /// result, because voters use the bucket's watermark, which is at least as high as the per-cache ones.
     func watermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> [CacheIndex: Stamp] {
         guard !evictsUnknownCaches else { return [:] }
-        return bucket.cacheWatermarks.reduce(into: [:]) { cacheWatermarks, found in
-            if let cache = caches[found.cache] {
-                cacheWatermarks[cache] = found.stamp
+        var watermarks: [CacheIndex: Stamp] = [:]
+        for (position, stamp) in bucket.cacheWatermarks {
+            if let cache = caches[position] {
+                watermarks[cache] = stamp
             }
+        }
+        return watermarks
+    }
+
+    /// Returns each cache's upper bound on the watermarks of all buckets in the batch.
+    func watermarkLimits(_ bucket: PayloadDecoder.Bucket) -> [CacheIndex: Stamp] {
+        var limits: [CacheIndex: Stamp] = [:]
+        for (name, stamp) in bucket.watermarks {
+            if let index = cache(name) {
+                limits[index] = stamp
+            }
+        }
+        return limits
+    }
+
+    /// Returns a function that gives the sender's watermark for a primary-backup cache in this bucket.
+    /// - Parameter limits: The result of ``watermarkLimits(_:)``.
+    func sourceWatermarks(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], limits: [CacheIndex: Stamp]) -> (CacheIndex) -> Stamp {
+        let slot = Slot(containing: bucket.index)
+        let bucketWatermark = bucket.watermark
+        let cacheWatermarks = watermarks(bucket, caches)
+        return { cache in
+            guard bucketWatermark > .zero, isSourceAuthoritative(cache, slot) else { return .zero }
+            if let watermark = cacheWatermarks[cache] {
+                return watermark
+            }
+            return min(bucketWatermark, limits[cache] ?? bucketWatermark)
         }
     }
 
     /// Returns the highest stamp of any entry in the bucket that belongs to an unknown cache.
     func highestUnknownCacheStamp(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?]) -> Stamp {
         guard evictsUnknownCaches else { return .zero }
-        return bucket.entries.reduce(.zero) { caches[$1.cache] == nil && accepts($1.stamp) ? max($0, $1.stamp) : $0 }
+        var highest = Stamp.zero
+        for entry in bucket.entries where caches[entry.cache] == nil && accepts(entry.stamp) {
+            highest = max(highest, entry.stamp)
+        }
+        return highest
     }
 
     /// Returns the bucket's entries that this peer should store, oldest first. An entry may expire or be evicted as soon as it is stored,
     /// which raises the watermark. If older entries came after it, the watermark would reject them.
-    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [(entry: WireEntry, id: KeyID)] {
-        bucket.entries.sorted { $0.stamp < $1.stamp }.compactMap { entry in
+    func entries(_ bucket: PayloadDecoder.Bucket, _ caches: [CacheIndex?], refused: inout Int) -> [BatchEntry] {
+        let oldestFirst = bucket.entries.sorted { $0.stamp < $1.stamp }
+        return oldestFirst.compactMap { entry in
             guard let cache = caches[entry.cache], isReplica(cache, Slot(containing: bucket.index)) else { return nil }
             let id = KeyID(hash: hash(cache, entry.key), cache: cache)
             guard id.bucket == bucket.index, accepts(entry.stamp) else {
                 refused += 1
                 return nil
             }
-            return (entry, id)
+            return BatchEntry(entry: entry, id: id)
         }
     }
 }

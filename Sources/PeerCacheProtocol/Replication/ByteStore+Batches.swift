@@ -1,7 +1,19 @@
 package import PeerCacheCore
 package import PeerCacheStore
 
+/// Builds transfer batches, and merges them by keeping the newer entry for each key. Voters and anti-entropy apply batches in this way.
 extension ByteStore {
+    /// Entries with a longer time to live are discarded, because computing their expiry could overflow.
+    private static let ttlMillisecondsLimit: UInt64 = 1 << 62
+
+    /// The point at which a batch ends. See ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
+    private struct BatchEnd {
+        var finishedSlots: Int
+        var nextBucket = 0
+    }
+
+    // MARK: Building batches
+
     /// Builds the batch for a pull request, reading each bucket atomically. The batch ends before the first slot that this store lacks.
     /// Returns `nil` if the store lacks the first requested slot.
     /// - Parameters:
@@ -16,14 +28,19 @@ extension ByteStore {
         name: (CacheIndex) -> [UInt8]
     ) -> [UInt8]? {
         var batch = BatchBuilder()
-        guard let (slots, next) = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+        guard let end = fill(&batch, request, now: now, withExpired: withExpired, since: since, name: name) else { return nil }
+
         // Read the per-cache watermarks last, so that they cover any entry that was dropped while the batch was being built. The watermarks
         // are sent only if the requester asked for expired values.
-        let watermarks = withExpired && batch.hasWatermarks ? cacheWatermarks(of: request.slots.prefix(slots + 1)) : []
-        return batch.finish(slots: slots, next: next, watermarks: watermarks.map { (name($0.cache), $0.stamp) })
+        var watermarks: [([UInt8], Stamp)] = []
+        if withExpired, batch.hasWatermarks {
+            let includedSlots = request.slots.prefix(end.finishedSlots + 1)
+            watermarks = cacheWatermarks(of: includedSlots).map { (name($0.cache), $0.stamp) }
+        }
+        return batch.finish(slots: end.finishedSlots, next: end.nextBucket, watermarks: watermarks)
     }
 
-    /// Returns the values for ``TransferBatchResult/slots`` and ``TransferBatchResult/next``.
+    /// Adds buckets until the batch is full or the request is complete. Returns `nil` if the store lacks the first requested slot.
     private func fill(
         _ batch: inout BatchBuilder,
         _ request: PullRequest,
@@ -31,45 +48,61 @@ extension ByteStore {
         withExpired: Bool,
         since: UInt64,
         name: (CacheIndex) -> [UInt8]
-    ) -> (slots: Int, next: Int)? {
+    ) -> BatchEnd? {
         var bucket = request.bucket
         for (position, slot) in request.slots.enumerated() {
             while bucket < BucketIndex.perSlot {
                 if batch.isFull {
-                    return (position, bucket)
+                    return BatchEnd(finishedSlots: position, nextBucket: bucket)
                 }
                 if let index = BucketIndex(index: slot.index * BucketIndex.perSlot + bucket) {
-                    var cacheWatermarks: [(CacheIndex, Stamp)] = []
-                    let bucketWatermark = readBucket(
-                        index,
-                        now: now,
-                        withExpired: withExpired,
-                        valueBytesMax: { batch.valueBytesMax },
-                        cacheWatermark: { cacheWatermarks.append(($0, $1)) }
-                    ) { id, key, info, value in
-                        if info.stamp.clock >= since {
-                            batch.add(id.cache, key, value, info) { name(id.cache) }
-                        }
+                    let isStored = add(index, to: &batch, now: now, withExpired: withExpired, since: since, name: name)
+                    guard isStored else {
+                        return position == 0 ? nil : BatchEnd(finishedSlots: position)
                     }
-                    guard let bucketWatermark else {
-                        return position == 0 ? nil : (position, 0)
-                    }
-                    batch.end(index, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
+                }
+                if request.isBucketOnly {
+                    return BatchEnd(finishedSlots: 1)
                 }
                 bucket += 1
-                if request.isBucketOnly {
-                    return (1, 0)
-                }
             }
             bucket = 0
         }
-        return (request.slots.count, 0)
+        return BatchEnd(finishedSlots: request.slots.count)
     }
+
+    /// Adds one bucket's entries and watermarks to a batch. Returns `false` if the store lacks the bucket's slot.
+    private func add(
+        _ bucket: BucketIndex,
+        to batch: inout BatchBuilder,
+        now: Tick,
+        withExpired: Bool,
+        since: UInt64,
+        name: (CacheIndex) -> [UInt8]
+    ) -> Bool {
+        var cacheWatermarks: [(CacheIndex, Stamp)] = []
+        let bucketWatermark = readBucket(
+            bucket,
+            now: now,
+            withExpired: withExpired,
+            valueBytesMax: { batch.valueBytesMax },
+            cacheWatermark: { cache, stamp in cacheWatermarks.append((cache, stamp)) }
+        ) { id, key, info, value in
+            if info.stamp.clock >= since {
+                batch.add(id.cache, key, value, info) { name(id.cache) }
+            }
+        }
+        guard let bucketWatermark else { return false }
+        batch.end(bucket, watermark: bucketWatermark, cacheWatermarks: cacheWatermarks, name: name)
+        return true
+    }
+
+    // MARK: Merging batches
 
     /// Stores another peer's entry with its original stamp, unless it is older than the local entry or the watermark.
     package func take(_ entry: WireEntry, _ id: KeyID, now: Tick) -> WriteResult {
         let ttlMilliseconds = entry.ttlMilliseconds ?? 0
-        guard ttlMilliseconds < 1 << 62 else { return .discarded }
+        guard ttlMilliseconds < Self.ttlMillisecondsLimit else { return .discarded }
         switch entry.kind {
         case .tombstone where WireAbsence.isAbsence(by: entry.value):
             return applyAbsence(id, entry.key.bytes, stamp: entry.stamp, ttl: .milliseconds(Int64(ttlMilliseconds)), now: now)
@@ -112,57 +145,94 @@ extension ByteStore {
         _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
-        let slots = Set(request.slots.map(\.index))  // Used only for lookups.
-        var caches: [CacheIndex?]?
-        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
-            let localCaches = caches ?? cacheNames.map(context.cache)
-            caches = localCaches
+        let requestedSlots = Set(request.slots.map(\.index))  // Used only for lookups.
+        // All buckets of a batch share one list of cache names, so it is resolved only once.
+        var resolvedCaches: [CacheIndex?]?
+        let end = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
+            let caches = resolvedCaches ?? cacheNames.map(context.cache)
+            resolvedCaches = caches
+
             let slot = Slot(containing: bucket.index)
-            guard slots.contains(slot.index), context.accepts(bucket) else {
+            guard requestedSlots.contains(slot.index), context.accepts(bucket) else {
                 result.refused += 1
                 return
             }
-            let cacheWatermarks = context.watermarks(bucket, localCaches)
-            let sourceWatermark = { (cache: CacheIndex) in
-                context.isSourceAuthoritative(cache, slot) ? cacheWatermarks[cache] ?? bucket.watermark : .zero
-            }
-            var sourceKeys: Set<OwnedKey> = []
-            let deferredBefore = result.deferred.count
-            for (entry, id) in context.entries(bucket, localCaches, refused: &result.refused) {
-                if isPossiblyStale {
-                    sourceKeys.insert(OwnedKey(cache: id.cache, bytes: Array(entry.key)))
-                }
-                merge(entry, id, context, &result)
-            }
-            if isPossiblyStale {
-                dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark)
-            }
-            let unknown = context.highestUnknownCacheStamp(bucket, localCaches)
-            if unknown > .zero {
-                raiseWatermark(of: bucket.index, to: unknown) { _ in .zero }
-            }
-            if result.deferred.count > deferredBefore {
-                result.watermarks.append(
-                    TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: sourceWatermark)
-                )
-            } else {
-                raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: sourceWatermark)
-            }
+            merge(bucket, caches: caches, isPossiblyStale: isPossiblyStale, context, &result)
         }
+        result.slots = end.slots
+        result.next = end.next
         return result
     }
 
-    func merge(_ entry: WireEntry, _ id: KeyID, _ context: BatchContext, _ result: inout TransferBatchResult) {
+    private func merge(
+        _ bucket: PayloadDecoder.Bucket,
+        caches: [CacheIndex?],
+        isPossiblyStale: Bool,
+        _ context: BatchContext,
+        _ result: inout TransferBatchResult
+    ) {
+        let slot = Slot(containing: bucket.index)
+        let cacheWatermarks = context.watermarks(bucket, caches)
+        let sourceWatermark = { (cache: CacheIndex) -> Stamp in
+            guard context.isSourceAuthoritative(cache, slot) else { return .zero }
+            return cacheWatermarks[cache] ?? bucket.watermark
+        }
+
+        let deferredBefore = result.deferred.count
+        let entries = context.entries(bucket, caches, refused: &result.refused)
+        for received in entries {
+            merge(received, context, &result)
+        }
+        if isPossiblyStale {
+            let sourceKeys = Set(entries.lazy.map(\.ownedKey))
+            dropStaleEntries(bucket.index, now: context.now, except: sourceKeys, below: sourceWatermark)
+        }
+
+        let unknownCacheStamp = context.highestUnknownCacheStamp(bucket, caches)
+        if unknownCacheStamp > .zero {
+            raiseWatermark(of: bucket.index, to: unknownCacheStamp) { _ in .zero }
+        }
+        if result.deferred.count > deferredBefore {
+            result.watermarks.append(
+                TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: sourceWatermark)
+            )
+        } else {
+            raiseWatermark(of: bucket.index, to: bucket.watermark, cacheWatermark: sourceWatermark)
+        }
+    }
+
+    /// Stores one entry. If the batch only announces the value, adds it to the values that the driver must fetch.
+    func merge(_ received: BatchEntry, _ context: BatchContext, _ result: inout TransferBatchResult) {
+        let entry = received.entry
+        let id = received.id
         if entry.kind != .deferred {
             _ = take(entry, id, now: context.now)
             return
         }
         let version = sourceVersion(entry.value, id.cache)
         if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: version) {
-            let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
-            result.deferred.append(.init(key: key, stamp: entry.stamp, version: version, ttlMilliseconds: entry.ttlMilliseconds))
+            result.deferred.append(
+                TransferBatchResult.Deferred(
+                    key: received.ownedKey,
+                    stamp: entry.stamp,
+                    version: version,
+                    ttlMilliseconds: entry.ttlMilliseconds
+                )
+            )
         } else if entryInfo(id, entry.key.bytes) == nil {
             recordFailedTransfer(of: id, now: context.now)
+        }
+    }
+
+    // MARK: Anti-entropy
+
+    /// The position of an entry in the order of its key's writes. The source version takes precedence over the stamp.
+    private struct WriteOrder {
+        let version: UInt64
+        let stamp: Stamp
+
+        func isNewer(than other: WriteOrder) -> Bool {
+            (version, stamp) > (other.version, other.stamp)
         }
     }
 
@@ -176,7 +246,8 @@ extension ByteStore {
     ) -> [BucketIndex] {
         others.compactMap { other in
             let slot = Slot(containing: other.index)
-            guard isComplete(slot), let local = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
+            guard isComplete(slot) else { return nil }
+            guard let local = summary(of: other.index, now: now, isCompared: { isCompared($0, slot) }) else { return nil }
             return local.differs(from: other) ? other.index : nil
         }
     }
@@ -191,7 +262,7 @@ extension ByteStore {
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
-        var remoteEntries: [OwnedKey: (stamp: Stamp, version: UInt64)] = [:]  // Used only for lookups.
+        var remoteEntries: [OwnedKey: WriteOrder] = [:]  // Used only for lookups.
         var bucketWatermark = Stamp.zero
         _ = try PayloadDecoder.transferBatch(batch) { found, cacheNames in
             guard found.index == bucket else {
@@ -199,18 +270,24 @@ extension ByteStore {
                 return
             }
             bucketWatermark = found.watermark
-            for (entry, id) in context.entries(found, cacheNames.map(context.cache), refused: &result.refused) {
-                remoteEntries[OwnedKey(cache: id.cache, bytes: Array(entry.key))] = (entry.stamp, sourceVersion(entry.value, id.cache))
-                merge(entry, id, context, &result)
+            let caches = cacheNames.map(context.cache)
+            for received in context.entries(found, caches, refused: &result.refused) {
+                let version = sourceVersion(received.entry.value, received.id.cache)
+                remoteEntries[received.ownedKey] = WriteOrder(version: version, stamp: received.entry.stamp)
+                merge(received, context, &result)
             }
         }
+
         _ = readBucket(bucket, now: context.now, valueBytesMax: { .max }) { id, key, info, content in
             guard let content else { return }
-            guard let remote = remoteEntries[OwnedKey(cache: id.cache, bytes: Array(key))] else {
-                return info.stamp > bucketWatermark ? send(id, key, info, content) : ()
+            let isNewer: Bool
+            if let remote = remoteEntries[OwnedKey(cache: id.cache, bytes: Array(key))] {
+                let version = sourceVersion(info.split(content).value, id.cache)
+                isNewer = WriteOrder(version: version, stamp: info.stamp).isNewer(than: remote)
+            } else {
+                isNewer = info.stamp > bucketWatermark
             }
-            let version = sourceVersion(info.split(content).value, id.cache)
-            if version != remote.version ? version > remote.version : info.stamp > remote.stamp {
+            if isNewer {
                 send(id, key, info, content)
             }
         }

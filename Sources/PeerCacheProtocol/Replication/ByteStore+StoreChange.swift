@@ -18,8 +18,8 @@ extension ByteStore {
         case .release(let rank):
             release(slot) { affects($0, rank: rank) }
         case .keepOnly(let coverage):
-            let uncovered = caches.filter { !coverage.includesCache(copies: $0.copies, ackedBy: $0.ackedBy) }
-            release(slot, keepsTombstones: true) { cache in uncovered.contains { $0.index == cache } }
+            let uncovered = caches.filter { !coverage.includesCache(copies: $0.copies, ackedBy: $0.ackedBy) }.map(\.index)
+            release(slot, keepsTombstones: true) { uncovered.contains($0) }
         case .discard:
             release(slot) { affects($0) }
         }

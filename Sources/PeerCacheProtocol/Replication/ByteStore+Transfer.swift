@@ -4,7 +4,19 @@ package import PeerCacheStore
 /// Applies transfer batches to the primary-backup caches. When a partition heals, the group of peers that was founded first is the
 /// *established* side, and the other group is the *diverged* side.
 extension ByteStore {
+    /// How long a tombstone is kept. By then, any replica that missed the removal has been repaired.
     package static let tombstoneMilliseconds: UInt64 = 10 * 60 * 1000
+
+    /// One bucket of a batch, translated to this peer's caches.
+    private struct ReceivedBucket {
+        let index: BucketIndex
+        let mode: BatchMode
+        var entries: [BatchEntry] = []
+        /// The sender's watermark for the whole bucket.
+        var watermark = Stamp.zero
+        /// Returns the sender's watermark for one cache in this bucket.
+        var cacheWatermark: (CacheIndex) -> Stamp = { _ in .zero }
+    }
 
     /// Applies the batch that was returned for a ``ReplicaMachine/Request/pull(_:since:placement:)``.
     ///
@@ -23,77 +35,47 @@ extension ByteStore {
         _ context: BatchContext
     ) throws(WireError) -> TransferBatchResult {
         var result = TransferBatchResult(bytes: batch.count)
-        var caches: [CacheIndex?]?
-        var watermarks: [CacheIndex: Stamp] = [:]
+        // All buckets of a batch share one list of cache names and one list of watermark limits, so each is resolved only once.
+        var resolvedCaches: [CacheIndex?]?
+        var watermarkLimits: [CacheIndex: Stamp] = [:]
         var listed = Set<BucketIndex>()  // Used only for lookups.
-        (result.slots, result.next) = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
-            if caches == nil {
-                for (name, stamp) in bucket.watermarks {
-                    if let cache = context.cache(name) {
-                        watermarks[cache] = stamp
-                    }
-                }
+        let end = try PayloadDecoder.transferBatch(batch) { bucket, cacheNames in
+            if resolvedCaches == nil {
+                watermarkLimits = context.watermarkLimits(bucket)
             }
-            let localCaches = caches ?? cacheNames.map(context.cache)
-            caches = localCaches
+            let caches = resolvedCaches ?? cacheNames.map(context.cache)
+            resolvedCaches = caches
             listed.insert(bucket.index)
-            let slot = Slot(containing: bucket.index)
-            guard let mode = modes[slot] else { return }
+
+            guard let mode = modes[Slot(containing: bucket.index)] else { return }
             guard context.accepts(bucket) else {
                 result.refused += 1
                 return
             }
-            let entries = context.entries(bucket, localCaches, refused: &result.refused)
-            let cacheWatermarks = context.watermarks(bucket, localCaches)
-            let watermark = { [watermarks, shared = bucket.watermark] (cache: CacheIndex) -> Stamp in
-                shared > .zero && context.isSourceAuthoritative(cache, slot)
-                    ? cacheWatermarks[cache] ?? min(shared, watermarks[cache] ?? shared) : .zero
-            }
-            guard mode.isReplacement else {
-                merge(entries, mode, isReloadable, context, &result)
-                if case .mergeStale(_, let coverage) = mode, case .replicas = coverage {
-                    // No copy has every write. The sender may have confirmed one alone, and then dropped it.
-                    let coveredWatermark = { (cache: CacheIndex) in context.isCovered(cache, coverage) ? watermark(cache) : Stamp.zero }
-                    let listedKeys = Set(entries.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) })
-                    dropStaleEntries(bucket.index, now: context.now, except: listedKeys, below: coveredWatermark)
-                    result.watermarks.append(.init(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: coveredWatermark))
-                }
-                if mode.isDiverged {
-                    dropInvalidated(in: bucket.index, byGroupWith: entries, watermark: watermark, context)
-                }
-                return
-            }
-
-            let isInvalidated = entries.map { mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
-            let tombstones = discardReplacedEntries(of: bucket.index, by: entries, watermark: watermark, mode, isReloadable, context)
-            let deferredBefore = result.deferred.count
-            for ((entry, id), isInvalidated) in zip(entries, isInvalidated) {
-                // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
-                if isInvalidated {
-                    raiseWatermark(for: id, to: entry.stamp)
-                } else {
-                    merge(entry, id, context, &result)
-                }
-            }
-            let pending = TransferBatchResult.PendingWatermark(
-                bucket: bucket.index,
-                stamp: bucket.watermark,
-                cacheWatermarks: watermark,
-                tombstones: tombstones
+            let received = ReceivedBucket(
+                index: bucket.index,
+                mode: mode,
+                entries: context.entries(bucket, caches, refused: &result.refused),
+                watermark: bucket.watermark,
+                cacheWatermark: context.sourceWatermarks(bucket, caches, limits: watermarkLimits)
             )
-            if result.deferred.count > deferredBefore {
-                result.watermarks.append(pending)
+            if mode.isReplacement {
+                replace(with: received, isReloadable: isReloadable, context, &result)
             } else {
-                raiseWatermark(pending)
+                merge(received, isReloadable: isReloadable, context, &result)
             }
         }
+        result.slots = end.slots
+        result.next = end.next
 
         // The sender omits its empty buckets from a batch. The local entries in those buckets must be replaced too.
-        for (position, slot) in request.slots.enumerated() where position <= result.slots {
+        for (position, slot) in request.slots.enumerated() where position <= end.slots {
             guard let mode = modes[slot], mode.isReplacement, !isEmpty(slot) else { continue }
-            let covered = BucketIndex.all(of: slot).prefix(position == result.slots ? result.next : BucketIndex.perSlot)
-            for bucket in covered.dropFirst(position == 0 ? request.bucket : 0) where !listed.contains(bucket) {
-                discardReplacedEntries(of: bucket, by: [], watermark: { _ in .zero }, mode, isReloadable, context)
+            let firstBucket = position == 0 ? request.bucket : 0
+            let endBucket = position == end.slots ? end.next : BucketIndex.perSlot
+            let covered = BucketIndex.all(of: slot).prefix(endBucket).dropFirst(firstBucket)
+            for bucket in covered where !listed.contains(bucket) {
+                discardEntries(replacedBy: ReceivedBucket(index: bucket, mode: mode), isReloadable: isReloadable, context)
             }
         }
         return result
@@ -106,38 +88,83 @@ extension ByteStore {
         return entryInfo(id, key)?.stamp == stamp || wouldAccept(id, key, stamp: stamp, version: version)
     }
 
+    // MARK: Merges
+
     private func merge(
-        _ entries: [(entry: WireEntry, id: KeyID)],
-        _ mode: BatchMode,
-        _ isReloadable: (CacheIndex) -> Bool,
+        _ bucket: ReceivedBucket,
+        isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext,
         _ result: inout TransferBatchResult
     ) {
-        for (entry, id) in entries where entry.stamp.clock >= mode.oldestNeeded {
-            if entry.kind != .tombstone {
-                if case .mergeRemovals = mode {
-                    continue
-                }
-                if case .mergeStale(_, let coverage) = mode, !context.isCovered(id.cache, coverage) {
-                    continue
-                }
-                if case .mergeDiverged(let since) = mode {
-                    guard entry.stamp.clock >= since else { continue }
-                    if !isVersioned(id.cache), let local = entryInfo(id, entry.key.bytes) {
-                        guard isReloadable(id.cache), local.stamp != entry.stamp else { continue }
-                        invalidate(id, entry.key.bytes, through: entry.stamp, context)
-                        continue
-                    }
-                }
+        for received in bucket.entries where received.entry.stamp.clock >= bucket.mode.oldestNeeded {
+            switch mergeAction(for: received, mode: bucket.mode, isReloadable: isReloadable, context) {
+            case .merge:
+                merge(received, context, &result)
+            case .invalidate:
+                let entry = received.entry
+                invalidate(received.id, entry.key.bytes, through: entry.stamp, context)
+            case .skip:
+                break
             }
-            merge(entry, id, context, &result)
+        }
+
+        if case .mergeStale(_, let coverage) = bucket.mode, case .replicas = coverage {
+            // No copy has every write. The sender may have confirmed one alone, and then dropped it.
+            let coveredWatermark = { [cacheWatermark = bucket.cacheWatermark] (cache: CacheIndex) -> Stamp in
+                context.isCovered(cache, coverage) ? cacheWatermark(cache) : .zero
+            }
+            let listedKeys = Set(bucket.entries.map(\.ownedKey))
+            dropStaleEntries(bucket.index, now: context.now, except: listedKeys, below: coveredWatermark)
+            result.watermarks.append(
+                TransferBatchResult.PendingWatermark(bucket: bucket.index, stamp: bucket.watermark, cacheWatermarks: coveredWatermark)
+            )
+        }
+        if bucket.mode.isDiverged {
+            dropEntries(invalidatedBy: bucket, context)
+        }
+    }
+
+    private enum MergeAction {
+        /// Keep the newer of the received entry and the local entry.
+        case merge
+        /// Remove the key, because either value may be outdated.
+        case invalidate
+        case skip
+    }
+
+    private func mergeAction(
+        for received: BatchEntry,
+        mode: BatchMode,
+        isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext
+    ) -> MergeAction {
+        let entry = received.entry
+        let cache = received.id.cache
+        if entry.kind == .tombstone {
+            return .merge
+        }
+
+        switch mode {
+        case .mergeRemovals:
+            return .skip
+        case .mergeStale(_, let coverage):
+            return context.isCovered(cache, coverage) ? .merge : .skip
+        case .mergeDiverged(let since):
+            guard entry.stamp.clock >= since else { return .skip }
+            guard !isVersioned(cache), let local = entryInfo(received.id, entry.key.bytes) else { return .merge }
+            // Both sides of the partition have an entry for the key.
+            guard isReloadable(cache), local.stamp != entry.stamp else { return .skip }
+            return .invalidate
+        case .merge, .replace, .replaceDiverged:
+            return .merge
         }
     }
 
     /// Removes a key that both sides of a partition wrote. This is for reloadable caches. Versioned caches compare source versions instead.
     private func invalidate(_ id: KeyID, _ key: RawSpan, through stamp: Stamp, _ context: BatchContext) {
-        let keep = context.now.later(by: UInt32(Self.tombstoneMilliseconds / Tick.milliseconds))
-        _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keep, now: context.now)
+        let tombstoneTicks = UInt32(Self.tombstoneMilliseconds / Tick.milliseconds)
+        let keepUntil = context.now.later(by: tombstoneTicks)
+        _ = applyTombstone(id, key, stamp: stamp.successor, keepUntil: keepUntil, now: context.now)
     }
 
     // MARK: Invalidations in versioned caches
@@ -147,18 +174,15 @@ extension ByteStore {
     // because it can be reloaded.
 
     /// Drops the local entries that the batch's sender may have invalidated while it was on the diverged side of a partition.
-    private func dropInvalidated(
-        in bucket: BucketIndex,
-        byGroupWith entries: [(entry: WireEntry, id: KeyID)],
-        watermark: (CacheIndex) -> Stamp,
-        _ context: BatchContext
-    ) {
-        let sourceEntries = Set(
-            entries.lazy.filter { self.isVersioned($0.id.cache) }.map { OwnedKey(cache: $0.id.cache, bytes: Array($0.entry.key)) }
-        )
-        for local in localEntries(of: bucket, context)
-        where isVersioned(local.id.cache) && !local.isRemoval && !sourceEntries.contains(local.key) {
-            local.key.bytes.withUnsafeBytes { _ = drop(local.id, $0.bytes, below: watermark(local.id.cache)) }
+    private func dropEntries(invalidatedBy bucket: ReceivedBucket, _ context: BatchContext) {
+        let versionedEntries = bucket.entries.filter { isVersioned($0.id.cache) }
+        let sourceKeys = Set(versionedEntries.map(\.ownedKey))
+        for local in localEntries(of: bucket.index, context) {
+            guard isVersioned(local.id.cache), !local.isRemoval, !sourceKeys.contains(local.key) else { continue }
+            let watermark = bucket.cacheWatermark(local.id.cache)
+            local.key.bytes.withUnsafeBytes { key in
+                _ = drop(local.id, key.bytes, below: watermark)
+            }
         }
     }
 
@@ -169,6 +193,39 @@ extension ByteStore {
     }
 
     // MARK: Replacements
+
+    private func replace(
+        with bucket: ReceivedBucket,
+        isReloadable: (CacheIndex) -> Bool,
+        _ context: BatchContext,
+        _ result: inout TransferBatchResult
+    ) {
+        // Check this first, because it depends on the local entries that are about to be discarded.
+        let invalidated = bucket.entries.map { bucket.mode.isDiverged && mayHaveInvalidated($0.entry, $0.id) }
+        let tombstones = discardEntries(replacedBy: bucket, isReloadable: isReloadable, context)
+
+        let deferredBefore = result.deferred.count
+        for (received, isInvalidated) in zip(bucket.entries, invalidated) {
+            if isInvalidated {
+                // A later step of the takeover may deliver an invalidated entry again, so raise the watermark to reject it.
+                raiseWatermark(for: received.id, to: received.entry.stamp)
+            } else {
+                merge(received, context, &result)
+            }
+        }
+
+        let pending = TransferBatchResult.PendingWatermark(
+            bucket: bucket.index,
+            stamp: bucket.watermark,
+            cacheWatermarks: bucket.cacheWatermark,
+            tombstones: tombstones
+        )
+        if result.deferred.count > deferredBefore {
+            result.watermarks.append(pending)
+        } else {
+            raiseWatermark(pending)
+        }
+    }
 
     private func localEntries(of bucket: BucketIndex, _ context: BatchContext) -> [LocalEntry] {
         var local: [LocalEntry] = []
@@ -183,35 +240,25 @@ extension ByteStore {
     /// - Returns: The tombstones to discard after applying the sender's watermark. If a tombstone stayed, the store would check writes to
     ///   its key against the tombstone instead of the watermark. It could then accept a write that is older than the watermark.
     @discardableResult
-    private func discardReplacedEntries(
-        of bucket: BucketIndex,
-        by entries: [(entry: WireEntry, id: KeyID)],
-        watermark: (CacheIndex) -> Stamp,
-        _ mode: BatchMode,
-        _ isReloadable: (CacheIndex) -> Bool,
+    private func discardEntries(
+        replacedBy bucket: ReceivedBucket,
+        isReloadable: (CacheIndex) -> Bool,
         _ context: BatchContext
     ) -> [LocalEntry] {
-        let local = localEntries(of: bucket, context)
+        let local = localEntries(of: bucket.index, context)
         guard !local.isEmpty else { return [] }
-        let slot = Slot(containing: bucket)
-        var sourceEntries: [OwnedKey: Stamp] = [:]  // Used only for lookups.
-        // A value stays until its large successor has been fetched. The sender may crash before that, without having acknowledged it.
-        var awaitingSuccessor: Set<OwnedKey> = []  // Used only for lookups.
-        for (entry, id) in entries {
-            let key = OwnedKey(cache: id.cache, bytes: Array(entry.key))
-            sourceEntries[key] = entry.stamp
-            guard entry.kind == .deferred else { continue }
-            if wouldAccept(id, entry.key.bytes, stamp: entry.stamp, version: sourceVersion(entry.value, id.cache)) {
-                awaitingSuccessor.insert(key)
-            }
-        }
+        let slot = Slot(containing: bucket.index)
+        let source = sourceKeys(of: bucket)
 
         var tombstones: [LocalEntry] = []
-        for entry in local where context.isSourceAuthoritative(entry.id.cache, slot) && sourceEntries[entry.key] != entry.stamp {
+        for entry in local {
             let cache = entry.id.cache
-            let isListed = sourceEntries[entry.key] != nil
+            let sourceStamp = source.stamps[entry.key]
+            guard context.isSourceAuthoritative(cache, slot), sourceStamp != entry.stamp else { continue }
+
+            let isListed = sourceStamp != nil
             // If the sender lacks the key and its watermark has reached the local entry's stamp, it may have dropped a newer entry.
-            let isPossiblyCurrent = isListed || entry.stamp > watermark(cache)
+            let isPossiblyCurrent = isListed || entry.stamp > bucket.cacheWatermark(cache)
             // Keep a tombstone that may be current, so that the removal survives the merge. In a versioned cache, keep every tombstone,
             // because a tombstone has a source version and a watermark does not.
             if entry.isRemoval {
@@ -220,22 +267,60 @@ extension ByteStore {
                 }
                 continue
             }
-            let shouldKeep =
-                switch mode {
-                case .replace(let since):
-                    (entry.stamp.clock >= since && isPossiblyCurrent) || awaitingSuccessor.contains(entry.key)
-                case .replaceDiverged(let since):
-                    entry.stamp.clock >= since && isPossiblyCurrent && (!isListed || isReloadable(cache) || isVersioned(cache))
-                case .merge, .mergeStale, .mergeDiverged, .mergeRemovals:
-                    true
+
+            switch bucket.mode {
+            case .replace(let since):
+                let isRecent = entry.stamp.clock >= since && isPossiblyCurrent
+                if !isRecent, !source.awaitingSuccessor.contains(entry.key) {
+                    discard(entry)
                 }
-            if !shouldKeep {
-                discard(entry)
-            } else if mode.isDiverged, isListed, !isVersioned(cache) {
-                entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
+            case .replaceDiverged(let since):
+                let isRecent = entry.stamp.clock >= since && isPossiblyCurrent
+                if !isRecent {
+                    discard(entry)
+                } else if isListed {
+                    resolveConflict(over: entry, isReloadable: isReloadable, context)
+                }
+            case .merge, .mergeStale, .mergeDiverged, .mergeRemovals:
+                break  // These modes replace nothing.
             }
         }
         return tombstones
+    }
+
+    /// Handles a local value from the diverged side, for a key that the established side also has.
+    private func resolveConflict(over entry: LocalEntry, isReloadable: (CacheIndex) -> Bool, _ context: BatchContext) {
+        // In a versioned cache, the store compares the source versions when the established side's entry is merged.
+        guard !isVersioned(entry.id.cache) else { return }
+        if isReloadable(entry.id.cache) {
+            entry.key.bytes.withUnsafeBytes { invalidate(entry.id, $0.bytes, through: entry.stamp, context) }
+        } else {
+            discard(entry)
+        }
+    }
+
+    /// The keys that the sender has in one bucket. The collections are used only for lookups.
+    private struct SourceKeys {
+        var stamps: [OwnedKey: Stamp] = [:]
+        /// The keys whose newer value is too large for the batch. The local value stays until that value has been fetched, because the
+        /// sender may crash before that, without having acknowledged it.
+        var awaitingSuccessor: Set<OwnedKey> = []
+    }
+
+    private func sourceKeys(of bucket: ReceivedBucket) -> SourceKeys {
+        var keys = SourceKeys()
+        for received in bucket.entries {
+            let entry = received.entry
+            let key = received.ownedKey
+            keys.stamps[key] = entry.stamp
+
+            guard entry.kind == .deferred else { continue }
+            let version = sourceVersion(entry.value, received.id.cache)
+            if wouldAccept(received.id, entry.key.bytes, stamp: entry.stamp, version: version) {
+                keys.awaitingSuccessor.insert(key)
+            }
+        }
+        return keys
     }
 
     /// Applies the sender's watermark to a bucket whose entries have all arrived.

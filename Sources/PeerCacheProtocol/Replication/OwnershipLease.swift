@@ -35,7 +35,12 @@ package struct OwnershipLease: Sendable {
 
     /// The maximum number of voters. It limits the renewal traffic in a large cluster. The members with the lowest IDs are the voters.
     package static let maxVoters = 15
+    /// Times in the distant past and future. They leave enough room to add or subtract a duration without overflow.
     private static let never = Int64.min / 2
+    private static let forever = Int64.max / 2
+    /// Longer durations are clamped, so that the arithmetic on times cannot overflow.
+    private static let durationMax = Int64.max / 4
+    private static let suspensionMax = Int64.max / 8
 
     private let me: PeerID
     private let duration: Int64
@@ -46,8 +51,8 @@ package struct OwnershipLease: Sendable {
     private var members = SortedMap<PeerID, Voter>()
     private var hasJoined = false
     private var isIsolated = false
-    /// The time of the last tick, and of the first tick after the last pause or suspension.
     private var tickedAt = never
+    /// The time of the first tick after the last pause or suspension.
     private var awakeSince = never
     private var view: MembershipView?
 
@@ -67,10 +72,10 @@ package struct OwnershipLease: Sendable {
     ///     declared dead.
     package init(me: PeerID, duration: Duration, writeDuration: Duration, isolationTimeout: Duration) {
         self.me = me
-        self.duration = min(duration.nanosecondsSaturating, .max / 4)
+        self.duration = min(duration.nanosecondsSaturating, Self.durationMax)
         self.writeDuration = min(writeDuration.nanosecondsSaturating, self.duration)
-        self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, .max / 4)
-        members[me] = Voter(renewedAt: .max / 2)
+        self.isolationTimeout = min(isolationTimeout.nanosecondsSaturating, Self.durationMax)
+        members[me] = Voter(renewedAt: Self.forever)
     }
 
     /// Whether a voter should renew another peer's lease. `member` is that peer's entry in the voter's member table.
@@ -80,16 +85,27 @@ package struct OwnershipLease: Sendable {
 
     /// The time until which this peer may serve. If the lease has lapsed, a renewal alone does not make it valid again. The
     /// ``ReplicaMachine`` must first handle the lapse and mark the slots as unavailable.
-    package var validUntil: Int64 { status != .lapsed && generation == handledGeneration ? expiry : Self.never }
+    package var validUntil: Int64 {
+        guard status != .lapsed, generation == handledGeneration else { return Self.never }
+        return expiry
+    }
 
     /// The time until which this peer may accept writes. In a cluster of two, this equals ``validUntil``. Stopping writes sooner would not
     /// help there, because either peer can declare the other dead without a majority and continue alone.
-    package var writableUntil: Int64 { members.keys.count > 2 ? validUntil - (duration - writeDuration) : validUntil }
+    package var writableUntil: Int64 {
+        guard members.count > 2 else { return validUntil }
+        return validUntil - (duration - writeDuration)
+    }
 
     /// The unhandled change, if any. The driver passes the change's inputs to the `ReplicaMachine`, and then calls ``acknowledge(_:)``.
     package var pendingChange: Change? {
         guard generation != handledGeneration else { return nil }
-        return Change(inputs: (resumedGeneration > handledGeneration ? [.resumed] : []) + [.leaseStatus(status)], generation: generation)
+        var inputs: [ReplicaMachine.Input] = []
+        if resumedGeneration > handledGeneration {
+            inputs.append(.resumed)
+        }
+        inputs.append(.leaseStatus(status))
+        return Change(inputs: inputs, generation: generation)
     }
 
     package mutating func acknowledge(_ change: Change) {
@@ -101,8 +117,14 @@ package struct OwnershipLease: Sendable {
     /// Returns the other voter of a cluster of two, if losing it has made the lease lapse. The duration counts only the time since this
     /// peer's last pause.
     package func lostPartner(now: Int64) -> (id: PeerID, unresponsiveFor: Int64)? {
-        guard hasJoined, status == .lapsed, members.keys.count == 2, let id = voters.first, let voter = members[id] else { return nil }
-        return (id, now - tickedAt > duration ? 0 : now - max(voter.renewedAt, awakeSince))
+        guard hasJoined, status == .lapsed, members.count == 2 else { return nil }
+        guard let id = voters.first, let voter = members[id] else { return nil }
+
+        let wasJustPaused = now - tickedAt > duration
+        if wasJustPaused {
+            return (id, unresponsiveFor: 0)
+        }
+        return (id, unresponsiveFor: now - max(voter.renewedAt, awakeSince))
     }
 
     /// Call this when the peer has finished searching for its cluster.
@@ -125,9 +147,9 @@ package struct OwnershipLease: Sendable {
         tick(now: now)
         // Ignore a voter that this peer still believes to be dead, because this peer's placement omits that voter. If the renewal counted,
         // this peer would regain its lease when a partition heals. It would then take over all slots without asking the majority.
-        members.change(voter) {
-            if $0.lostAt == nil {
-                $0.renewedAt = max($0.renewedAt, sentAt)
+        members.change(voter) { state in
+            if state.lostAt == nil {
+                state.renewedAt = max(state.renewedAt, sentAt)
             }
         }
         tick(now: now)
@@ -135,9 +157,15 @@ package struct OwnershipLease: Sendable {
 
     /// Call this after the host was suspended. The monotonic clock stopped during the suspension, so earlier renewals may have expired.
     package mutating func discardRenewals(suspendedFor suspension: Int64 = 0, now: Int64) {
-        let suspension = min(max(0, suspension), .max / 8)
+        let suspension = min(max(0, suspension), Self.suspensionMax)
         awakeSince = now
-        members.updateAll { peer, voter in voter.renewedAt = peer == me ? max(Self.never, voter.renewedAt - suspension) : Self.never }
+        members.updateAll { peer, voter in
+            if peer == me {
+                voter.renewedAt = max(Self.never, voter.renewedAt - suspension)
+            } else {
+                voter.renewedAt = Self.never
+            }
+        }
         tick(now: now)
     }
 
@@ -147,20 +175,42 @@ package struct OwnershipLease: Sendable {
             awakeSince = now
         }
         tickedAt = now
+
         renewOwnVote(now: now)
-        expiry = majorityRenewedAt + duration
-        if now >= expiry, let lostAt = members.values.compactMap(\.lostAt).max(), now - lostAt >= isolationTimeout {
-            members.removeAll { _, voter in voter.lostAt != nil }
-            isIsolated = true
-            expiry = majorityRenewedAt + duration
+        updateExpiry()
+        if now >= expiry {
+            isolateIfTimedOut(now: now)
         }
-        guard (now < expiry) != (status != .lapsed) else { return }
+        updateStatus(now: now)
+    }
+
+    private mutating func updateExpiry() {
+        expiry = majorityRenewedAt + duration
+    }
+
+    /// Stops counting the unresponsive members, if `isolationTimeout` has passed since the last of them was declared dead.
+    private mutating func isolateIfTimedOut(now: Int64) {
+        guard let lastLoss = members.values.compactMap(\.lostAt).max(), now - lastLoss >= isolationTimeout else { return }
+        members.removeAll { _, voter in voter.lostAt != nil }
+        isIsolated = true
+        updateExpiry()
+    }
+
+    /// Starts a new generation if the lease has just lapsed, or has just been regained.
+    private mutating func updateStatus(now: Int64) {
+        let wasHeld = status != .lapsed
+        let isHeld = now < expiry
+        guard isHeld != wasHeld else { return }
+
         generation += 1
-        status = now >= expiry ? .lapsed : isIsolated ? .heldInIsolation : .held
-        guard status != .lapsed else { return }
+        guard isHeld else {
+            status = .lapsed
+            return
+        }
+        status = isIsolated ? .heldInIsolation : .held
         isIsolated = false
         followView(now: now)
-        expiry = majorityRenewedAt + duration
+        updateExpiry()
     }
 
     /// Renews this peer's vote for its own lease. That vote normally never expires. The exception is the peer with the lower ID in a
@@ -175,9 +225,12 @@ package struct OwnershipLease: Sendable {
                 status = .held
             }
         }
-        members[me] = Voter(renewedAt: members.keys.count == 2 && members.keys.first == me ? now + isolationTimeout : .max / 2)
+
+        let holdsLeaseAlone = members.count == 2 && members.keys.first == me
+        members[me] = Voter(renewedAt: holdsLeaseAlone ? now + isolationTimeout : Self.forever)
     }
 
+    /// Adds and removes members according to the latest membership view.
     private mutating func followView(now: Int64) {
         guard let view else { return }
         let hasLease = status != .lapsed
@@ -187,11 +240,19 @@ package struct OwnershipLease: Sendable {
         members.updateAll { peer, voter in
             let member = view.member(peer)
             let isUnresponsive = member?.status == .dead && member?.cause == .silent
-            voter.lostAt = isUnresponsive ? voter.lostAt ?? now : nil
+            if !isUnresponsive {
+                voter.lostAt = nil
+            } else if voter.lostAt == nil {
+                voter.lostAt = now
+            }
         }
         members.removeAll { peer, voter in
             guard peer != me else { return false }
-            return voter.lostAt == nil ? view.member(peer)?.status.isPlaced != true : hasLease
+            if voter.lostAt != nil {
+                return hasLease
+            }
+            let isPlaced = view.member(peer)?.status.isPlaced ?? false
+            return !isPlaced
         }
         // Without the lease, add no new members. They could turn the smaller side of a partition into a majority.
         guard hasLease || generation == 0 else { return }
@@ -202,11 +263,16 @@ package struct OwnershipLease: Sendable {
 
     /// The time of the latest renewal that a majority has acknowledged. Exactly half is enough if it includes the voter with the lowest ID.
     private var majorityRenewedAt: Int64 {
-        let votes = members.values.prefix(Self.maxVoters).enumerated().map { (time: $1.renewedAt, weight: $0 == 0 ? 3 : 2) }
+        // Each vote has a weight of two. The voter with the lowest ID has one more, which breaks a tie.
+        let votes = members.values.prefix(Self.maxVoters).enumerated().map { position, voter in
+            (time: voter.renewedAt, weight: position == 0 ? 3 : 2)
+        }
+        let halfOfAllWeight = votes.count
+
         var weight = 0
         for vote in votes.sorted(by: { $0.time > $1.time }) {
             weight += vote.weight
-            if weight > votes.count {
+            if weight > halfOfAllWeight {
                 return vote.time
             }
         }

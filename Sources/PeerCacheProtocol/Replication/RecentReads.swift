@@ -16,8 +16,16 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
         package var hashes: [UInt8] = []
     }
 
+    /// Identifies the notice to which a key belongs.
+    private struct Recipient: Hashable {
+        let member: UInt16
+        let cache: CacheIndex
+    }
+
+    private static let upperHalfMask: UInt64 = 0xFFFF_FFFF_0000_0000
     private static let indexBits: UInt64 = 12
     static let cellCount = 1 << Int(indexBits)
+    /// 2^64 divided by the golden ratio. It is odd, so all of its powers are odd too.
     private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
     /// A key's cell is selected by a multiply-shift hash. This is the hash's multiplier, which must be odd.
     private let multiplier = Atomic(RecentReads.goldenRatio)
@@ -38,9 +46,11 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
 
     /// Records a read. This takes no lock, and writes nothing if the key is already in the table.
     package func record(_ id: KeyID) {
-        let word = id.hash & ~0xFFFF_FFFF | (UInt64(id.cache.value) + 1)
-        let index = Int(truncatingIfNeeded: (word &* multiplier.load(ordering: .relaxed)) &>> (64 - Self.indexBits))
+        let word = (id.hash & Self.upperHalfMask) | (UInt64(id.cache.value) + 1)
+        let product = word &* multiplier.load(ordering: .relaxed)
+        let index = Int(truncatingIfNeeded: product &>> (64 - Self.indexBits))
         guard cells[index].load(ordering: .relaxed) != word else { return }
+
         cells[index].store(word, ordering: .relaxed)
         if isEmpty.load(ordering: .relaxed) {
             isEmpty.store(false, ordering: .relaxed)
@@ -49,27 +59,29 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
 
     /// Empties the table, and groups its keys by replica and cache.
     package func drain(_ placement: Placement, me: PeerID, copies: (CacheIndex) -> Int) -> [Notice] {
-        if isEmpty.exchange(true, ordering: .relaxed) {
-            return []
-        }
-        multiplier.store(multiplier.load(ordering: .relaxed) &* Self.goldenRatio, ordering: .relaxed)
+        let wasEmpty = isEmpty.exchange(true, ordering: .relaxed)
+        guard !wasEmpty else { return [] }
+
+        let nextMultiplier = multiplier.load(ordering: .relaxed) &* Self.goldenRatio
+        multiplier.store(nextMultiplier, ordering: .relaxed)
+
         var notices: [Notice] = []
-        var positions: [UInt32: Int] = [:]  // The dictionary is used only for lookups.
+        var positions: [Recipient: Int] = [:]  // Used only for lookups.
         for index in 0..<Self.cellCount where cells[index].load(ordering: .relaxed) != 0 {
             let word = cells[index].exchange(0, ordering: .relaxed)
             let cache = CacheIndex(UInt16(truncatingIfNeeded: word &- 1))
+            let upperHash = UInt32(word >> 32)
             for member in placement.peerIndices(of: Slot(hash: word), copies: copies(cache)) {
                 let replica = placement.members[Int(member)].id
-                let group = UInt32(member) << 16 | UInt32(cache.value)
-                if replica == me {
-                    continue
-                }
-                let position = positions[group] ?? notices.count
+                guard replica != me else { continue }
+
+                let recipient = Recipient(member: member, cache: cache)
+                let position = positions[recipient] ?? notices.count
                 if position == notices.count {
-                    positions[group] = position
+                    positions[recipient] = position
                     notices.append(Notice(replica: replica, cache: cache))
                 }
-                notices[position].hashes.append(littleEndian: UInt32(word >> 32))
+                notices[position].hashes.append(littleEndian: upperHash)
             }
         }
         return notices
@@ -79,8 +91,11 @@ package final class RecentReads: @unchecked Sendable {  // Safe because the poin
 extension ByteStore {
     /// Counts a read of each entry in a ``RecentReads/Notice``.
     package func noteReads(_ hashes: UnsafeRawBufferPointer, in cache: CacheIndex) {
-        for position in 0..<min(hashes.count / 4, RecentReads.cellCount) {
-            recordRead(hash: UInt32(littleEndian: hashes.loadUnaligned(fromByteOffset: position * 4, as: UInt32.self)), in: cache)
+        let hashBytes = MemoryLayout<UInt32>.size
+        let count = min(hashes.count / hashBytes, RecentReads.cellCount)
+        for position in 0..<count {
+            let hash = hashes.loadUnaligned(fromByteOffset: position * hashBytes, as: UInt32.self)
+            recordRead(hash: UInt32(littleEndian: hash), in: cache)
         }
     }
 }

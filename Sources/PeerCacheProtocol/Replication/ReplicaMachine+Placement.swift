@@ -2,68 +2,48 @@ internal import PeerCacheCore
 
 /// Applies a new placement to every slot.
 extension ReplicaMachine {
+    /// The facts about a placement change that are the same for every slot.
+    private struct PlacementChange {
+        let old: Placement
+        let new: Placement
+        /// This peer's member index in the new placement.
+        let ownIndex: Int?
+        let oldMaxCopies: Int
+        let presentPeers: Set<PeerID>  // Used only for lookups.
+        let marksCopiesStale: Bool
+    }
+
     mutating func move(to next: Placement, present nextPresent: [PeerID], copies nextCopies: [Int], _ effects: inout [Effect]) {
-        let oldPlacement = placement
-        let copiesBefore = copies
-        let presentBefore = Set(present)  // The set is used only for lookups.
+        let change = PlacementChange(
+            old: placement,
+            new: next,
+            ownIndex: next.index(of: me),
+            oldMaxCopies: maxCopies,
+            presentPeers: Set(nextPresent),
+            marksCopiesStale: hasBeenOwnerlessTooLong
+        )
+        let presentBefore = Set(present)  // Used only for lookups.
+        let joined = nextPresent.filter { !presentBefore.contains($0) }
+
         placement = next
         present = nextPresent
         copies = nextCopies.sorted()
-        let joined = present.filter { !presentBefore.contains($0) }
-        let isPresent = Set(present).contains
-        newMembers = newMembers.filter(isPresent) + joined
-        previousOwners = previousOwners.filter(isPresent)
-        missed.removeAll { peer, _ in !isPresent(peer) }
-        pendingComparisons.removeAll { peer, _ in !isPresent(peer) }
+        forgetMembers(except: change.presentPeers)
+        newMembers += joined
         // Cancel all polls and transfers, because they are valid only under the placement in which they started.
         polls = SortedMap()
         sources = SortedMap()
 
-        // While slots have no owner, their copies miss invalidations and could later serve outdated values. The copies are therefore marked
-        // as stale after a long gap. A short gap is tolerated, because it is normal when the only peer is being replaced.
-        let wasOwnerlessTooLong = ownerlessSince.map { now - $0 > configuration.ownerlessLimit } ?? false
-        ownerlessSince = next.isEmpty ? ownerlessSince ?? now : nil
+        if !next.isEmpty {
+            ownerlessSince = nil
+        } else if ownerlessSince == nil {
+            ownerlessSince = now
+        }
 
-        let index = next.index(of: me)
-        let maxCopiesBefore = copiesBefore.last ?? 0
         var replicated: [Slot] = []
         for slot in Slot.all {
-            let oldRank = states[slot].rank
-            let newRank = next.rank(of: index, in: slot)
-            let oldOwner = oldPlacement.owner(of: slot)
-            let hasNewOwner = oldOwner != next.owner(of: slot)
-            let hadCopy = states[slot].copy != nil
-            states[slot].rank = newRank
-            if newRank < maxCopies, states[slot].copy == nil {
-                states[slot].copy = SlotCopy(origin: origin, rank: newRank)
-                effects.append(.store(slot, .adopt))
-            }
-            // The slot is moving away from another peer, which may have accepted writes that this peer's copy lacks.
-            if hasNewOwner, oldRank != 0 {
-                states[slot].copy?.isLastOwner = false
-            }
-            if wasOwnerlessTooLong, hadCopy {
-                states[slot].copy?.isStale = true
-                states[slot].copy?.wasReplicaThroughout = false
-            }
-            let gainsCaches =
-                oldRank < maxCopiesBefore ? newRank < oldRank && hasCaches(between: newRank, and: oldRank) : newRank < maxCopies
-            if gainsCaches || next.isEmpty {
-                states[slot].needsTransfer = true
-            }
-
-            if newRank == 0 {
-                if let oldOwner, oldRank != 0, !previousOwners.contains(oldOwner), isPresent(oldOwner) {
-                    previousOwners.append(oldOwner)
-                }
-                if states[slot].phase != .owner {
-                    enter(.takingOver, slot, &effects)
-                }
-            } else if states[slot].copy == nil {
-                if states[slot].published != .unavailable {
-                    enter(.absent, slot, &effects)
-                }
-            } else if states[slot].phase != .replica || hasNewOwner || newRank != oldRank || newRank >= maxCopies {
+            let mustAwaitOwner = move(slot, for: change, &effects)
+            if mustAwaitOwner {
                 replicated.append(slot)
             }
         }
@@ -71,11 +51,82 @@ extension ReplicaMachine {
 
         // A member that started before this peer's group was founded may belong to an older group, whose copies win a merge. Stop serving
         // until that member has reported its copies. Otherwise this peer could serve values that the merge is about to replace.
-        let isMergingWithOlderGroup = joined.contains { peer in startTime(of: peer).map { $0 < origin } ?? false }
-        if isMergingWithOlderGroup {
+        if joined.contains(where: startedBeforeOrigin) {
             retakeOwnedSlots(&effects)
         } else {
             restartTakeover(&effects)
+        }
+    }
+
+    /// While slots have no owner, their copies miss invalidations and could later serve outdated values. The copies are therefore marked
+    /// as stale after a long gap. A short gap is tolerated, because it is normal when the only peer is being replaced.
+    private var hasBeenOwnerlessTooLong: Bool {
+        guard let ownerlessSince else { return false }
+        return now - ownerlessSince > configuration.ownerlessLimit
+    }
+
+    private mutating func forgetMembers(except presentPeers: Set<PeerID>) {
+        newMembers.removeAll { !presentPeers.contains($0) }
+        previousOwners.removeAll { !presentPeers.contains($0) }
+        missed.removeAll { peer, _ in !presentPeers.contains(peer) }
+        pendingComparisons.removeAll { peer, _ in !presentPeers.contains(peer) }
+    }
+
+    /// Gives this peer its new role in one slot.
+    /// - Returns: Whether this peer has a copy, and must wait for the slot's owner.
+    private mutating func move(_ slot: Slot, for change: borrowing PlacementChange, _ effects: inout [Effect]) -> Bool {
+        let oldRank = states[slot].rank
+        let newRank = change.new.rank(of: change.ownIndex, in: slot)
+        let oldOwner = change.old.owner(of: slot)
+        let hasNewOwner = oldOwner != change.new.owner(of: slot)
+        let hadCopy = states[slot].copy != nil
+
+        states[slot].rank = newRank
+        if newRank < maxCopies, !hadCopy {
+            states[slot].copy = SlotCopy(origin: origin, rank: newRank)
+            effects.append(.store(slot, .adopt))
+        }
+        // The slot is moving away from another peer, which may have accepted writes that this peer's copy lacks.
+        if hasNewOwner, oldRank != 0 {
+            states[slot].copy?.isLastOwner = false
+        }
+        if change.marksCopiesStale, hadCopy {
+            states[slot].copy?.isStale = true
+            states[slot].copy?.wasReplicaThroughout = false
+        }
+
+        let gainsCaches: Bool
+        if oldRank < change.oldMaxCopies {
+            gainsCaches = newRank < oldRank && hasCaches(between: newRank, and: oldRank)
+        } else {
+            gainsCaches = newRank < maxCopies
+        }
+        if gainsCaches || change.new.isEmpty {
+            states[slot].needsTransfer = true
+        }
+
+        if newRank == 0 {
+            if let oldOwner, oldRank != 0 {
+                addPreviousOwner(oldOwner, ifIn: change.presentPeers)
+            }
+            if states[slot].phase != .owner {
+                enter(.takingOver, slot, &effects)
+            }
+            return false
+        }
+        if states[slot].copy == nil {
+            if states[slot].published != .unavailable {
+                enter(.absent, slot, &effects)
+            }
+            return false
+        }
+        let keepsRole = !hasNewOwner && newRank == oldRank && newRank < maxCopies
+        return states[slot].phase != .replica || !keepsRole
+    }
+
+    private mutating func addPreviousOwner(_ owner: PeerID, ifIn presentPeers: Set<PeerID>) {
+        if !previousOwners.contains(owner), presentPeers.contains(owner) {
+            previousOwners.append(owner)
         }
     }
 
@@ -85,9 +136,10 @@ extension ReplicaMachine {
         copies.contains { lower < $0 && $0 <= higher }
     }
 
-    /// The clock reading at which a member of the placement started.
-    func startTime(of peer: PeerID) -> UInt64? {
-        guard let index = placement.index(of: peer), placement.members[index].started > 0 else { return nil }
-        return placement.members[index].started
+    /// Whether a member of the placement is known to have started before this peer's group was founded.
+    private func startedBeforeOrigin(_ peer: PeerID) -> Bool {
+        guard let index = placement.index(of: peer) else { return false }
+        let started = placement.members[index].started
+        return started > 0 && started < origin
     }
 }

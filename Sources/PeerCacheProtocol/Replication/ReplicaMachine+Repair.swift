@@ -9,6 +9,7 @@ extension ReplicaMachine {
         var peer: PeerID
         var bucket: BucketIndex
         var dueAt: Instant
+        /// Whether the bucket still differed when it was rechecked.
         var isConfirmed = false
     }
 
@@ -17,7 +18,7 @@ extension ReplicaMachine {
         pendingComparisons.insert(slot, for: peer)
     }
 
-    mutating func check(_ buckets: [BucketIndex], at peer: PeerID) {
+    mutating func scheduleComparisons(of buckets: [BucketIndex], at peer: PeerID) {
         for bucket in buckets {
             scheduleComparison(Slot(containing: bucket), at: peer)
         }
@@ -30,7 +31,13 @@ extension ReplicaMachine {
         }
         repairAt = now + configuration.repairEvery
         guard max(maxCopies, voters) > 1, !present.isEmpty else { return }
+
         recheckBuckets(&effects)
+        sendComparisons(&effects)
+    }
+
+    /// Compares the scheduled slots, and this round's part of the periodic cycle.
+    private mutating func sendComparisons(_ effects: inout [Effect]) {
         var slotsByPeer = takePendingComparisons()
         for slot in nextSlots() {
             for peer in comparisonPeers(of: slot) where present.contains(peer) {
@@ -55,46 +62,60 @@ extension ReplicaMachine {
             let part = SlotSet(slots.first(Self.comparesMax))
             let rest = slots.subtracting(part)
             pendingComparisons[peer] = rest.isEmpty ? nil : rest
-            slotsByPeer[peer] = SlotSet(part.slots.filter { isReplica(peer, $0) })
+
+            let sharedSlots = part.slots.filter { shares($0, with: peer) }
+            slotsByPeer[peer] = SlotSet(sharedSlots)
         }
         return slotsByPeer
     }
 
-    private func isReplica(_ peer: PeerID, _ slot: Slot) -> Bool {
-        let list = placement.peers(of: slot, copies: voters)
-        return (isComparable(slot, isVoting: false) && placement.peers(of: slot, copies: maxCopies).contains(peer))
-            || (list.contains(me) && list.contains(peer))
+    /// Whether both this peer and the other peer store the slot, either as replicas or as voters.
+    private func shares(_ slot: Slot, with peer: PeerID) -> Bool {
+        if isComparable(slot, isVoting: false), placement.peers(of: slot, copies: maxCopies).contains(peer) {
+            return true
+        }
+        let slotVoters = placement.peers(of: slot, copies: voters)
+        return slotVoters.contains(me) && slotVoters.contains(peer)
     }
 
     /// Returns the peers to compare a slot with. The driver skips strict caches if this peer is not voting on the slot yet.
     private func comparisonPeers(of slot: Slot) -> [PeerID] {
-        let list = placement.peers(of: slot, copies: voters)
-        let laterVoters = list.firstIndex(of: me).map { Array(list[($0 + 1)...]) } ?? []
-        guard states[slot].phase == .owner else { return laterVoters }
-        return laterVoters + placement.peers(of: slot, copies: maxCopies).filter { $0 != me }
+        var peers: [PeerID] = []
+        let slotVoters = placement.peers(of: slot, copies: voters)
+        if let ownRank = slotVoters.firstIndex(of: me) {
+            peers += slotVoters.dropFirst(ownRank + 1)
+        }
+        if states[slot].phase == .owner {
+            peers += placement.peers(of: slot, copies: maxCopies).filter { $0 != me }
+        }
+        return peers
     }
 
     /// Returns the slots for this round of the periodic comparison, which covers every slot once per cycle.
     private mutating func nextSlots() -> [Slot] {
-        let rounds = max(1, configuration.repairCycle.nanosecondsSaturating / max(1, configuration.repairEvery.nanosecondsSaturating))
-        let steps = min(Slot.count, (Slot.count + Int(clamping: rounds) - 1) / Int(clamping: rounds))
-        defer { repairCursor = (repairCursor + steps) % Slot.count }
-        return (0..<steps).compactMap { Slot(index: (repairCursor + $0) % Slot.count) }
+        let cycleNanoseconds = configuration.repairCycle.nanosecondsSaturating
+        let roundNanoseconds = max(1, configuration.repairEvery.nanosecondsSaturating)
+        let roundsPerCycle = Int(clamping: max(1, cycleNanoseconds / roundNanoseconds))
+        let slotsPerRound = min(Slot.count, (Slot.count + roundsPerCycle - 1) / roundsPerCycle)
+
+        let start = repairCursor
+        repairCursor = (start + slotsPerRound) % Slot.count
+        return (0..<slotsPerRound).compactMap { Slot(index: (start + $0) % Slot.count) }
     }
 
     mutating func compared(_ buckets: [BucketIndex], with peer: PeerID, isRecheck: Bool, _ response: Response) {
         guard case .differ(let found) = response else {
-            return check(buckets, at: peer)
+            scheduleComparisons(of: buckets, at: peer)
+            return
         }
         let requested = Set(buckets)  // Used only for lookups.
         for bucket in found where requested.contains(bucket) {
             guard differingBuckets.count < configuration.differingBucketsMax else {
-                check([bucket], at: peer)
+                scheduleComparisons(of: [bucket], at: peer)
                 continue
             }
-            differingBuckets.append(
-                DifferingBucket(peer: peer, bucket: bucket, dueAt: now + configuration.recheckDelay, isConfirmed: isRecheck)
-            )
+            let dueAt = now + configuration.recheckDelay
+            differingBuckets.append(DifferingBucket(peer: peer, bucket: bucket, dueAt: dueAt, isConfirmed: isRecheck))
         }
     }
 
@@ -112,9 +133,8 @@ extension ReplicaMachine {
     }
 
     private mutating func repairConfirmed(_ effects: inout [Effect]) {
-        while repairsRunning < configuration.repairsMax, transferBudget > 0,
-            let position = differingBuckets.firstIndex(where: \.isConfirmed)
-        {
+        while repairsRunning < configuration.repairsMax, transferBudget > 0 {
+            guard let position = differingBuckets.firstIndex(where: \.isConfirmed) else { return }
             let difference = differingBuckets.remove(at: position)
             guard present.contains(difference.peer) else { continue }
             repairsRunning += 1

@@ -25,10 +25,14 @@ extension ReplicaMachine {
     /// while, and one crash would lose the slot. The replicas are polled one by one, starting with the last in the preference list.
     /// - Returns: Whether there is anything to wait for.
     private mutating func awaitReplicas(of slot: Slot, _ effects: inout [Effect]) -> Bool {
-        guard !states[slot].hasAwaitedReplicas, var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
+        guard !states[slot].hasAwaitedReplicas else { return false }
+        guard var copy = states[slot].copy, copy.isComplete, !copy.isStale else { return false }
+
+        // Find the `copies` options of the replicated caches that this peer stored at its old rank, but not at its new rank.
         let rank = states[slot].rank
         let lostCopyCounts = copies.filter { $0 > 1 && copy.rank < $0 && $0 <= rank }
         guard let fewest = lostCopyCounts.first, let most = lostCopyCounts.last else { return false }
+
         // Release the single-copy caches now, because this peer gets no more writes to them. Suppose that it kept them and the owner
         // crashed. No replica would have the newer writes, so the next takeover could bring back this peer's outdated entries.
         if copy.rank == 0, copies.first == 1 {
@@ -38,7 +42,9 @@ extension ReplicaMachine {
         copy.isLastOwner = false
         states[slot].copy = copy
         states[slot].hasAwaitedReplicas = true
-        poll(rank: placement.peerIndices(of: slot, copies: most).count - 1, about: slot)
+
+        let lastRank = placement.peerIndices(of: slot, copies: most).count - 1
+        poll(rank: lastRank, about: slot)
         return true
     }
 
@@ -67,9 +73,9 @@ extension ReplicaMachine {
             for slot in poll.slots.slots {
                 states[slot].call = id
             }
-            polls.change(owner) {
-                $0.call = id
-                $0.sentAt = now
+            polls.change(owner) { poll in
+                poll.call = id
+                poll.sentAt = now
             }
         }
     }
@@ -83,20 +89,31 @@ extension ReplicaMachine {
         _ effects: inout [Effect]
     ) {
         guard let sentAt = polls[member]?.sentAt, polls[member]?.call == id else { return }
-        // Poll a slow member less often, because building reports takes time away from that member's transfers.
-        let dueAt = now + (report == nil ? configuration.placementMismatchRetry : max(configuration.ownerPollInterval, (now - sentAt) * 2))
-        polls.change(member) {
-            $0.call = nil
-            $0.dueAt = dueAt
+
+        let delay: Duration
+        if report == nil {
+            delay = configuration.placementMismatchRetry
+        } else {
+            // Poll a slow member less often, because building reports takes time away from that member's transfers.
+            let responseTime = now - sentAt
+            delay = max(configuration.ownerPollInterval, responseTime * 2)
         }
+        polls.change(member) { poll in
+            poll.call = nil
+            poll.dueAt = now + delay
+        }
+
         guard let report else { return }
         for slot in slots.slots where states[slot].call == id {
             if states[slot].awaitedRank > 0 {
                 if report[slot]?.isCatchingUp != true {
                     poll(rank: states[slot].awaitedRank - 1, about: slot)
                 }
-            } else if let remote = report[slot], remote.isServing, !awaitReplicas(of: slot, &effects) {
-                follow(remote, of: member, in: slot, isEmpty: isEmpty, &effects)
+            } else if let remote = report[slot], remote.isServing {
+                let isAwaitingReplicas = awaitReplicas(of: slot, &effects)
+                if !isAwaitingReplicas {
+                    follow(remote, of: member, in: slot, isEmpty: isEmpty, &effects)
+                }
             }
         }
     }
@@ -108,8 +125,10 @@ extension ReplicaMachine {
             states[slot].copy = nil
             states[slot].needsTransfer = false
             enter(.absent, slot, &effects)
-            return effects.append(.store(slot, .discard))
+            effects.append(.store(slot, .discard))
+            return
         }
+
         if let fewest = copies.first, rank >= fewest, rank > own.rank {
             effects.append(.store(slot, .release(rank: Int(rank))))
         }
@@ -119,8 +138,10 @@ extension ReplicaMachine {
 
         var plan = TransferPlan(result: SlotCopy(origin: remote.origin, term: remote.term, rank: rank, isComplete: true))
         plan.result.previousTerm = remote.previousTerm
-        let isInSync = !states[slot].needsTransfer && own.term != 0 && (own.term == remote.term || own.term == remote.previousTerm)
-        if !isInSync, !(remote.isEmpty && isEmpty(slot)) {
+        let hasCurrentTerm = own.term != 0 && (own.term == remote.term || own.term == remote.previousTerm)
+        let isInSync = hasCurrentTerm && !states[slot].needsTransfer
+        let hasNothingToCopy = isInSync || (remote.isEmpty && isEmpty(slot))
+        if !hasNothingToCopy {
             states[slot].needsTransfer = true
             enter(.copying, slot, &effects)
             plan.steps = [TransferPlan.Step(owner, .replace(keepingSince: now.hlc))]
@@ -186,7 +207,10 @@ extension ReplicaMachine {
     }
 
     mutating func sendMissedNotices(_ effects: inout [Effect]) {
-        guard !missed.isEmpty, nextMissedNotice.map({ $0 <= now }) ?? true else { return }
+        guard !missed.isEmpty else { return }
+        if let nextMissedNotice, now < nextMissedNotice {
+            return
+        }
         nextMissedNotice = now + configuration.retryAfter
         let all = missed
         missed = SortedMap()

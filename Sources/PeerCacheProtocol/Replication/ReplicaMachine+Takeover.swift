@@ -37,7 +37,8 @@ extension ReplicaMachine {
         for slot in Slot.all {
             states[slot].copy?.isDormant = true
         }
-        awaitOwner(of: Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }, &effects)
+        let replicated = Slot.all.filter { states[$0].copy != nil && states[$0].rank != 0 }
+        awaitOwner(of: replicated, &effects)
         retakeOwnedSlots(&effects)
     }
 
@@ -70,7 +71,8 @@ extension ReplicaMachine {
         for peer in newMembers + membersToQuery(about: round.slots) {
             round.pending[peer] = .due(now + delay)
         }
-        takeover = round.slots.isEmpty && round.pending.isEmpty ? nil : round
+        let isNeeded = !round.slots.isEmpty || !round.pending.isEmpty
+        takeover = isNeeded ? round : nil
     }
 
     /// In a large cluster, only some members can have copies: previous owners, leaving members, and those in the slots' preference lists.
@@ -85,7 +87,12 @@ extension ReplicaMachine {
         for slot in slots.slots {
             listed.formUnion(placement.peerIndices(of: slot, copies: Placement.ranksMax))
         }
-        return previousOwners + present.filter { peer in placement.index(of: peer).map { listed.contains(UInt16(clamping: $0)) } ?? true }
+        let candidates = present.filter { peer in
+            // A leaving member is present, but is no longer part of the placement.
+            guard let index = placement.index(of: peer) else { return true }
+            return listed.contains(UInt16(clamping: index))
+        }
+        return previousOwners + candidates
     }
 
     mutating func memberReported(_ id: CallID, by peer: PeerID, _ report: SlotReport?, about slots: SlotSet, _ effects: inout [Effect]) {
@@ -96,13 +103,16 @@ extension ReplicaMachine {
         }
         takeover?.pending[peer] = nil
         takeover?.reports[peer] = report
-        if report.origin != 0, origin == 0 || report.origin < origin {
-            let hadOrigin = origin != 0
+
+        if origin == 0 {
             origin = report.origin
-            if hadOrigin {
-                return retakeOwnedSlots(&effects)
-            }
+        } else if report.origin != 0, report.origin < origin {
+            // The member belongs to an older group, which this peer now joins.
+            origin = report.origin
+            retakeOwnedSlots(&effects)
+            return
         }
+
         guard newMembers.contains(peer) else { return }
         newMembers.removeAll { $0 == peer }
         let contested = slots.slots.filter { states[$0].phase == .owner && isContested($0, by: report[$0]) }
@@ -133,11 +143,18 @@ extension ReplicaMachine {
             let id = send(.report(slots, placement: placement.digest), to: peer, as: .takeoverReport(peer, slots), &effects)
             takeover?.pending[peer] = .sent(id)
         }
-        guard round.pending.isEmpty else { return }
+        if round.pending.isEmpty {
+            finish(round, isEmpty: isEmpty, &effects)
+        }
+    }
+
+    /// Plans and starts the transfers, after every member has reported its copies.
+    private mutating func finish(_ round: Takeover, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         takeover = nil
         // Peers that start a cluster together have the same placement, so they all choose the same origin.
         if origin == 0 {
-            origin = placement.members.lazy.map(\.started).filter { $0 > 0 }.min() ?? now.hlc
+            let knownStartTimes = placement.members.lazy.map(\.started).filter { $0 > 0 }
+            origin = knownStartTimes.min() ?? now.hlc
         }
 
         // For most slots, the members report the same copies. Such slots share a plan, which is computed only once.
@@ -147,20 +164,22 @@ extension ReplicaMachine {
             own.isEmpty = isEmpty(slot)
             let reported = round.reports.values.map { $0[slot] }
             let key = reported + [own]
-            let plan =
-                plans[key]
-                ?? TransferPlan(
-                    takingOver: own,
-                    as: me,
-                    others: zip(round.reports.keys, reported).compactMap { peer, copy in copy.map { (peer, $0) } },
-                    origin: origin,
-                    clock: now.hlc,
-                    startTimes: placement.members.map(\.started)
-                )
+            let plan = plans[key] ?? makePlan(own: own, reporters: round.reports.keys, reported: reported)
             plans[key] = plan
             prepareOwnCopy(of: slot, for: plan, &effects)
             start(plan, for: slot, &effects)
         }
+    }
+
+    private func makePlan(own: SlotCopy, reporters: [PeerID], reported: [SlotCopy?]) -> TransferPlan {
+        var others: [TransferPlan.PeerCopy] = []
+        for (peer, copy) in zip(reporters, reported) {
+            if let copy {
+                others.append((peer, copy))
+            }
+        }
+        let startTimes = placement.members.map(\.started)
+        return TransferPlan(takingOver: own, as: me, others: others, origin: origin, clock: now.hlc, startTimes: startTimes)
     }
 
     /// Discards what a stale copy may not contribute. The plan can be interrupted, so this also describes the copy for the next plan.

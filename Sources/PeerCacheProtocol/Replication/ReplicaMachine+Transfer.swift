@@ -2,6 +2,12 @@ package import PeerCacheCore
 
 /// Carries out transfer plans, one batch at a time.
 extension ReplicaMachine {
+    /// Identifies one of the two calls that a ``Source`` can have in flight.
+    enum PullPriority: Sendable {
+        case background
+        case urgent
+    }
+
     /// The slots that are waiting to be fetched from one member.
     ///
     /// Each source has at most two calls in flight. The background call is limited by the transfer rate. The urgent call fetches the slots
@@ -16,13 +22,29 @@ extension ReplicaMachine {
         var urgentCursor = 0
         var retryAt = Instant.zero
 
-        var isIdle: Bool { owned.isEmpty && replicated.isEmpty && backgroundCall == nil && urgentCall == nil }
+        var isIdle: Bool {
+            let hasWaitingSlots = !owned.isEmpty || !replicated.isEmpty
+            return !hasWaitingSlots && backgroundCall == nil && urgentCall == nil
+        }
 
         /// Returns the next slots that requests are waiting for, in round-robin order. A fixed order would starve the slots at its end.
         func nextUrgentSlots(of demanded: SlotSet) -> [Slot] {
             let waiting = owned.intersection(demanded).slots
             let ahead = waiting.drop { $0.index < urgentCursor }
-            return Array((ahead.isEmpty ? waiting[...] : ahead).prefix(PullRequest.slotsMax))
+            let candidates = ahead.isEmpty ? waiting[...] : ahead
+            return Array(candidates.prefix(PullRequest.slotsMax))
+        }
+
+        /// Allows another call from `retryAt` on. A call from before the last placement change is ignored.
+        mutating func endCall(_ id: CallID, priority: PullPriority, retryAt: Instant) {
+            guard urgentCall == id || backgroundCall == id else { return }
+            switch priority {
+            case .urgent:
+                urgentCall = nil
+            case .background:
+                backgroundCall = nil
+            }
+            self.retryAt = retryAt
         }
 
         mutating func remove(_ slot: Slot) {
@@ -63,25 +85,28 @@ extension ReplicaMachine {
     /// Returns the member that can answer reads during the slot's takeover. If the only remaining step is to copy the slot from one member,
     /// that member qualifies. Its values are current, because no peer accepts writes during a takeover (`protocol.md, "Takeover"`).
     package func takeoverSource(of slot: Slot) -> PeerID? {
-        guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps, steps.count == 1, case .replace = steps[0].mode
-        else { return nil }
+        guard states[slot].phase == .takingOver, let steps = states[slot].plan?.steps else { return nil }
+        guard steps.count == 1, case .replace = steps[0].mode else { return nil }
         return steps[0].source
     }
 
+    /// Queues the slot for the plan's first step. If no steps are left, the copy is up to date, and this peer takes up its role.
     mutating func start(_ plan: TransferPlan, for slot: Slot, _ effects: inout [Effect]) {
+        let isOwned = states[slot].rank == 0
         guard let step = plan.steps.first else {
             states[slot].copy = plan.result
             states[slot].needsTransfer = false
-            return enter(states[slot].rank == 0 ? .owner : .replica, slot, &effects)
+            enter(isOwned ? .owner : .replica, slot, &effects)
+            return
         }
+
         states[slot].plan = plan
         states[slot].call = nil
-        let isOwned = states[slot].rank == 0
-        sources.change(step.source, default: Source()) {
+        sources.change(step.source, default: Source()) { source in
             if isOwned {
-                $0.owned.insert(slot)
+                source.owned.insert(slot)
             } else {
-                $0.replicated.insert(slot)
+                source.replicated.insert(slot)
             }
         }
     }
@@ -89,18 +114,19 @@ extension ReplicaMachine {
     mutating func advanceTransfers(_ effects: inout [Effect]) {
         refillTransferBudget()
         sources.removeAll { _, source in source.isIdle }
-        for peer in sources.keys where sources[peer].map({ $0.retryAt <= now }) == true {
+        for peer in sources.keys {
+            guard let retryAt = sources[peer]?.retryAt, retryAt <= now else { continue }
             if let source = sources[peer], source.urgentCall == nil, !demanded.isEmpty {
-                pull(source.nextUrgentSlots(of: demanded), from: peer, isUrgent: true, &effects)
+                pull(source.nextUrgentSlots(of: demanded), from: peer, priority: .urgent, &effects)
             }
             if let source = sources[peer], source.backgroundCall == nil, transferBudget > 0 {
                 let waiting = source.owned.isEmpty ? source.replicated : source.owned
-                pull(waiting.first(PullRequest.slotsMax), from: peer, isUrgent: false, &effects)
+                pull(waiting.first(PullRequest.slotsMax), from: peer, priority: .background, &effects)
             }
         }
     }
 
-    private mutating func pull(_ slots: [Slot], from peer: PeerID, isUrgent: Bool, _ effects: inout [Effect]) {
+    private mutating func pull(_ slots: [Slot], from peer: PeerID, priority: PullPriority, _ effects: inout [Effect]) {
         guard let first = slots.first else { return }
         let request = PullRequest(slots: slots, bucket: states[first].nextBucket)
         var since = UInt64.max
@@ -111,8 +137,9 @@ extension ReplicaMachine {
                 effects.append(.store(slot, .beginReplacement))
             }
         }
+
         let message = Request.pull(request, since: since, placement: placement.digest)
-        let id = send(message, to: peer, as: .pull(peer, request, isUrgent: isUrgent), &effects)
+        let id = send(message, to: peer, as: .pull(peer, request, priority), &effects)
         for slot in slots {
             states[slot].call = id
         }
@@ -120,33 +147,35 @@ extension ReplicaMachine {
             for slot in slots {
                 source.remove(slot)
             }
-            if isUrgent {
+            switch priority {
+            case .urgent:
                 source.urgentCall = id
                 source.urgentCursor = first.index
-            } else {
+            case .background:
                 source.backgroundCall = id
             }
         }
     }
 
+    /// Handles the response to a pull. The driver has already applied the batch.
     mutating func pulled(
         _ id: CallID,
         from peer: PeerID,
         _ request: PullRequest,
-        isUrgent: Bool,
+        priority: PullPriority,
         _ response: Response,
         _ effects: inout [Effect]
     ) {
-        var finished = 0
+        var finishedCount = 0
         var nextBucket = request.bucket
         var delay = configuration.retryAfter
         if case .pulled(let count, let next, let bytes) = response {
-            if !isUrgent {
+            if priority == .background {
                 transferBudget -= bytes
             }
-            let madeProgress = count <= request.slots.count && (count > 0 || next > request.bucket)
-            if madeProgress {
-                finished = count
+            let madeProgress = count > 0 || next > request.bucket
+            if madeProgress, count <= request.slots.count {
+                finishedCount = count
                 nextBucket = next
                 delay = .zero
             }
@@ -154,26 +183,24 @@ extension ReplicaMachine {
             effects.append(.synchronize(peer))
             delay = configuration.placementMismatchRetry
         }
+        let retryAt = now + delay
         sources.change(peer) { source in
-            guard source.urgentCall == id || source.backgroundCall == id else { return }
-            if isUrgent {
-                source.urgentCall = nil
-            } else {
-                source.backgroundCall = nil
-            }
-            source.retryAt = now + delay
+            source.endCall(id, priority: priority, retryAt: retryAt)
         }
 
-        let current = request.slots.filter { states[$0].call == id }
         if case .noCopy = response {
-            return sourceLostCopy(of: current, &effects)
+            let current = request.slots.filter { states[$0].call == id }
+            sourceLostCopy(of: current, &effects)
+            return
         }
+
+        // Queue each slot again, for the rest of its current step or for its next step.
         for (position, slot) in request.slots.enumerated() where states[slot].call == id {
             guard var plan = states[slot].plan else { continue }
-            if position < finished {
+            if position < finishedCount {
                 plan.steps.removeFirst()
             }
-            states[slot].nextBucket = position == finished ? nextBucket : 0
+            states[slot].nextBucket = position == finishedCount ? nextBucket : 0
             start(plan, for: slot, &effects)
         }
     }
@@ -186,10 +213,21 @@ extension ReplicaMachine {
         }
     }
 
+    /// Adds the bytes that the transfer rate has allowed since the last refill.
     private mutating func refillTransferBudget() {
-        defer { budgetRefilledAt = now }
-        guard let before = budgetRefilledAt else { return }
-        let gained = Double(configuration.transferBytesPerSecond) * Double((now - before).nanosecondsSaturating) / 1e9
-        transferBudget = min(configuration.transferBytesPerSecond / 10, transferBudget + Int(min(gained, 1e12)))
+        let lastRefill = budgetRefilledAt
+        budgetRefilledAt = now
+        guard let lastRefill else { return }
+
+        let elapsedNanoseconds = Double((now - lastRefill).nanosecondsSaturating)
+        let gained = Double(configuration.transferBytesPerSecond) * elapsedNanoseconds / Self.nanosecondsPerSecond
+        let burstBytes = configuration.transferBytesPerSecond / Self.burstsPerSecond
+        transferBudget = min(burstBytes, transferBudget + Int(min(gained, Self.refillBytesMax)))
     }
+
+    private static let nanosecondsPerSecond = 1e9
+    /// A refill raises the budget to at most a tenth of a second's worth of bytes.
+    private static let burstsPerSecond = 10
+    /// Keeps the conversion to `Int` from overflowing after a long pause.
+    private static let refillBytesMax = 1e12
 }

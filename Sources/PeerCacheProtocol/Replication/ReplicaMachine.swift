@@ -36,7 +36,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// The result of ``pollProgress()``, until a slot's state changes. A new placement changes every state.
-    private var lastProgress: (unsettled: Int, pendingHandoffs: Int)?
+    private var lastProgress: Progress?
 
     // Takeover.
     var leaseStatus = OwnershipLease.Status.lapsed
@@ -129,11 +129,16 @@ package struct ReplicaMachine: Sendable {
         isEmpty: (Slot) -> Bool,
         into effects: inout [Effect]
     ) -> SlotReport {
-        let lagging = unacknowledgedMisses.values.reduce(into: SlotSet()) { $0.formUnion($1) }
+        var lagging = SlotSet()
+        for missedSlots in unacknowledgedMisses.values {
+            lagging.formUnion(missedSlots)
+        }
+
         // Do not tell a new member that this peer is serving until the member has reported its copies. A member replaces or discards its
         // copy when it learns that the owner is serving. Any writes that only the member has would then be lost.
         let hasReported = !newMembers.contains(requester)
-        let report = SlotReport(origin: leaseStatus == .lapsed ? 0 : origin, slots: slots) { slot in
+        let reportedOrigin = leaseStatus == .lapsed ? 0 : origin
+        let report = SlotReport(origin: reportedOrigin, slots: slots) { slot in
             guard var copy = states[slot].copy else { return nil }
             // Skip the store lookup during a takeover, because polling replicas ignore this copy until the slot is served.
             copy.isEmpty = states[slot].phase != .takingOver && isEmpty(slot)
@@ -142,9 +147,13 @@ package struct ReplicaMachine: Sendable {
             copy.isCatchingUp = states[slot].needsTransfer && states[slot].rank != 0 && states[slot].rank < maxCopies
             return copy
         }
+
         // If a slot's owner asks for a report, it is taking the slot over. Wait until that takeover has finished.
         let requesterIndex = placement.index(of: requester)
-        awaitOwner(of: slots.slots.filter { states[$0].copy != nil && placement.rank(of: requesterIndex, in: $0) == 0 }, &effects)
+        let ownedByRequester = slots.slots.filter { slot in
+            states[slot].copy != nil && placement.rank(of: requesterIndex, in: slot) == 0
+        }
+        awaitOwner(of: ownedByRequester, &effects)
         return report
     }
 
@@ -182,11 +191,25 @@ package struct ReplicaMachine: Sendable {
     /// Whether this peer's copy may be compared with another member's. A repair from an out-of-sync copy would spread stale entries.
     /// - Parameter isVoting: Whether this peer votes on the slot for a strict cache.
     package func isComparable(_ slot: Slot, isVoting: Bool) -> Bool {
-        let phase = states[slot].phase
-        return phase == .owner || phase == .replica || (isVoting && phase == .absent)
+        switch states[slot].phase {
+        case .owner, .replica:
+            true
+        case .absent:
+            isVoting
+        case .takingOver, .awaitingOwner, .copying:
+            false
+        }
     }
 
     // MARK: Progress
+
+    /// The amount of work that remains after a placement change.
+    package struct Progress: Sendable {
+        /// The number of slots that this peer has to take over or to copy.
+        package var unsettled: Int
+        /// The number of slots that this peer keeps only until their new owner and replicas have them.
+        package var pendingHandoffs: Int
+    }
 
     /// The number of slots that this peer has to take over or to copy.
     package var unsettledCount: Int { progress.unsettled }
@@ -201,7 +224,7 @@ package struct ReplicaMachine: Sendable {
     }
 
     /// Returns ``progress``. The slots are counted again only if one of them has changed.
-    package mutating func pollProgress() -> (unsettled: Int, pendingHandoffs: Int) {
+    package mutating func pollProgress() -> Progress {
         let result = lastProgress ?? progress
         lastProgress = result
         return result
@@ -211,7 +234,7 @@ package struct ReplicaMachine: Sendable {
     ///
     /// Readiness checks poll this while they hold the driver's lock. The loop reads the states through a pointer, because an unoptimised
     /// build would otherwise copy each state, and the polls would starve the takeover that they are waiting for.
-    package var progress: (unsettled: Int, pendingHandoffs: Int) {
+    package var progress: Progress {
         let maxCopies = UInt8(clamping: maxCopies)
         var unsettled = 0
         var pendingHandoffs = 0
@@ -231,7 +254,7 @@ package struct ReplicaMachine: Sendable {
                 index += 1
             }
         }
-        return (unsettled, placement.isEmpty ? 0 : pendingHandoffs)
+        return Progress(unsettled: unsettled, pendingHandoffs: placement.isEmpty ? 0 : pendingHandoffs)
     }
 
     /// The number of slots in which a replica has missed a write and does not know it yet. A slot counts once for each such replica.
@@ -239,15 +262,19 @@ package struct ReplicaMachine: Sendable {
 
     /// Whether the machine needs a tick every few milliseconds.
     package var isBusy: Bool {
-        (takeover != nil && leaseStatus != .lapsed) || !polls.isEmpty || !sources.isEmpty || !differingBuckets.isEmpty
+        if takeover != nil, leaseStatus != .lapsed {
+            return true
+        }
+        return !polls.isEmpty || !sources.isEmpty || !differingBuckets.isEmpty
     }
 
     // MARK: Calls
 
+    /// The purpose of a request in flight, which determines how its response is handled.
     enum Call: Sendable {
         case takeoverReport(PeerID, SlotSet)
         case ownerReport(PeerID, SlotSet)
-        case pull(PeerID, PullRequest, isUrgent: Bool)
+        case pull(PeerID, PullRequest, PullPriority)
         case compare(PeerID, [BucketIndex], isRecheck: Bool)
         case repair(PeerID, BucketIndex)
         case missed(PeerID, SlotSet)
@@ -263,19 +290,21 @@ package struct ReplicaMachine: Sendable {
     private mutating func answered(_ id: CallID, _ response: Response, isEmpty: (Slot) -> Bool, _ effects: inout [Effect]) {
         switch calls.removeValue(forKey: id) {
         case .takeoverReport(let peer, let slots):
-            memberReported(id, by: peer, report(in: response, by: peer, &effects), about: slots, &effects)
+            let slotReport = report(in: response, by: peer, &effects)
+            memberReported(id, by: peer, slotReport, about: slots, &effects)
         case .ownerReport(let peer, let slots):
-            ownerReported(id, by: peer, report(in: response, by: peer, &effects), about: slots, isEmpty: isEmpty, &effects)
-        case .pull(let peer, let request, let isUrgent):
-            pulled(id, from: peer, request, isUrgent: isUrgent, response, &effects)
-        case .compare(let peer, let buckets, let isSecond):
-            compared(buckets, with: peer, isRecheck: isSecond, response)
+            let slotReport = report(in: response, by: peer, &effects)
+            ownerReported(id, by: peer, slotReport, about: slots, isEmpty: isEmpty, &effects)
+        case .pull(let peer, let request, let priority):
+            pulled(id, from: peer, request, priority: priority, response, &effects)
+        case .compare(let peer, let buckets, let isRecheck):
+            compared(buckets, with: peer, isRecheck: isRecheck, response)
         case .repair(let peer, let bucket):
             repairsRunning -= 1
             if case .repaired(let bytes) = response {
                 transferBudget -= bytes
             } else {
-                check([bucket], at: peer)
+                scheduleComparisons(of: [bucket], at: peer)
             }
         case .missed(let peer, let slots):
             if case .reported = response {
@@ -289,6 +318,7 @@ package struct ReplicaMachine: Sendable {
         }
     }
 
+    /// Returns the report in a response, if there is one. If the placements differ, the peers first have to synchronize.
     private func report(in response: Response, by peer: PeerID, _ effects: inout [Effect]) -> SlotReport? {
         if case .placementMismatch = response {
             effects.append(.synchronize(peer))

@@ -6,6 +6,7 @@ package import PeerCacheStore
 /// The ``ReplicaMachine`` decides what to request, and the driver sends the bytes. This type does everything in between, so that the
 /// library and the simulator run the same code. The driver creates an instance for each message, from the peer's current state.
 package struct SlotExchange {
+    /// The identity and replication options of one cache.
     package struct Cache {
         package let index: CacheIndex
         let name: [UInt8]
@@ -57,14 +58,16 @@ package struct SlotExchange {
     }
 
     private func isReplica(_ member: Int?, _ cache: CacheIndex, _ slot: Slot) -> Bool {
-        byIndex[cache].map { placement.rank(of: member, in: slot) < $0.copies } ?? false
+        guard let copies = byIndex[cache]?.copies else { return false }
+        return placement.rank(of: member, in: slot) < copies
     }
 
     // MARK: Reports
 
     /// The stamp of each cache's latest `removeAll`. Report and seal responses include them, in case the requester missed a `removeAll`.
     package var clearedCaches: [(cache: [UInt8], stamp: Stamp)] {
-        caches.map { (cache: $0.name, stamp: store.clearWatermark($0.index)) }.filter { $0.stamp > .zero }
+        let watermarks = caches.map { (cache: $0.name, stamp: store.clearWatermark($0.index)) }
+        return watermarks.filter { $0.stamp > .zero }
     }
 
     package func encode(_ report: SlotReport) -> [UInt8] {
@@ -73,9 +76,8 @@ package struct SlotExchange {
 
     /// - Parameter clear: A closure that is called for each cache that the other peer has cleared.
     package func readReport(_ bytes: UnsafeRawBufferPointer, clear: (UnsafeRawBufferPointer, Stamp) -> Void) -> ReplicaMachine.Response {
-        guard let report = try? PayloadDecoder.reportResponse(bytes, clearWatermark: clear),
-            accepts(Stamp(clock: report.latestClock, origin: 0))
-        else { return .none }
+        guard let report = try? PayloadDecoder.reportResponse(bytes, clearWatermark: clear) else { return .none }
+        guard accepts(Stamp(clock: report.latestClock, origin: 0)) else { return .none }
         return .reported(report)
     }
 
@@ -88,21 +90,48 @@ package struct SlotExchange {
 
     /// Applies a batch to the primary-backup caches. Returns `nil` if it is malformed.
     package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, modes: [Slot: BatchMode]) -> TransferBatchResult? {
-        try? store.apply(batch: batch, request: request, modes: modes, isReloadable: { byIndex[$0]?.isReloadable ?? false }, context(nil))
+        try? store.apply(
+            batch: batch,
+            request: request,
+            modes: modes,
+            isReloadable: { byIndex[$0]?.isReloadable ?? false },
+            context(for: .takeoverOrCopy)
+        )
     }
 
     /// Applies a batch to the strict caches that have these quorum sizes. Returns `nil` if the batch is malformed.
     package func apply(_ batch: UnsafeRawBufferPointer, request: PullRequest, quorumSizes: QuorumSizes) -> TransferBatchResult? {
-        try? store.merge(batch, request: request, isPossiblyStale: true, context(quorumSizes))
+        try? store.merge(batch, request: request, isPossiblyStale: true, context(for: .voterMerge(quorumSizes)))
     }
 
-    /// - Parameter isRepair: Whether to accept the entries of every cache, whatever its quorum sizes.
-    private func context(_ sizes: QuorumSizes?, isRepair: Bool = false) -> BatchContext {
+    /// The reason why a batch is applied, which determines the caches that it affects.
+    private enum Purpose: Equatable {
+        /// The batch applies to the primary-backup caches.
+        case takeoverOrCopy
+        /// The batch applies to the strict caches with these quorum sizes.
+        case voterMerge(QuorumSizes)
+        /// The batch applies to every cache.
+        case repair
+
+        var quorumSizes: QuorumSizes? {
+            guard case .voterMerge(let sizes) = self else { return nil }
+            return sizes
+        }
+    }
+
+    private func context(for purpose: Purpose) -> BatchContext {
+        let sizes = purpose.quorumSizes
         var context = BatchContext(
-            cache: { byName[Array($0)] },
-            isReplica: { cache, slot in (isRepair || byIndex[cache]?.quorumSizes == sizes) && isReplica(ownIndex, cache, slot) },
-            isSourceAuthoritative: { cache, _ in byIndex[cache].map { $0.quorumSizes == sizes } ?? false },
-            hash: { cache, key in byIndex[cache]?.secret.hash(key) ?? 0 },
+            cache: { name in byName[Array(name)] },
+            isReplica: { index, slot in
+                let isAffected = purpose == .repair || byIndex[index]?.quorumSizes == sizes
+                return isAffected && isReplica(ownIndex, index, slot)
+            },
+            isSourceAuthoritative: { index, _ in
+                guard let cache = byIndex[index] else { return false }
+                return cache.quorumSizes == sizes
+            },
+            hash: { index, key in byIndex[index]?.secret.hash(key) ?? 0 },
             accepts: accepts,
             now: now,
             evictsUnknownCaches: sizes != nil
@@ -122,14 +151,17 @@ package struct SlotExchange {
         return buckets.compactMap { bucket in
             let slot = Slot(containing: bucket)
             guard isComparable(slot) else { return nil }
-            return store.summary(of: bucket, now: now) { isReplica(ownIndex, $0, slot) && isReplica(otherIndex, $0, slot) }
+            return store.summary(of: bucket, now: now) { cache in
+                isReplica(ownIndex, cache, slot) && isReplica(otherIndex, cache, slot)
+            }
         }
     }
 
+    /// Returns the buckets in which the other peer's summaries differ from this peer's.
     package func differences(from summaries: [BucketSummary], of other: PeerID, isComparable: (Slot) -> Bool) -> [BucketIndex] {
         let otherIndex = placement.index(of: other)
-        return store.differences(from: summaries, now: now, isComplete: isComparable) {
-            isReplica(ownIndex, $0, $1) && isReplica(otherIndex, $0, $1)
+        return store.differences(from: summaries, now: now, isComplete: isComparable) { cache, slot in
+            isReplica(ownIndex, cache, slot) && isReplica(otherIndex, cache, slot)
         }
     }
 
@@ -142,7 +174,7 @@ package struct SlotExchange {
         send: (KeyID, UnsafeRawBufferPointer, EntryInfo, UnsafeRawBufferPointer) -> Void
     ) -> TransferBatchResult? {
         let otherIndex = placement.index(of: other)
-        return try? store.repair(bucket, with: batch, context(nil, isRepair: true)) { id, key, info, value in
+        return try? store.repair(bucket, with: batch, context(for: .repair)) { id, key, info, value in
             if isReplica(otherIndex, id.cache, id.slot) {
                 send(id, key, info, value)
             }

@@ -28,19 +28,62 @@ package struct SlotReport: Hashable, Sendable {
     }
 
     package subscript(_ slot: Slot) -> SlotCopy? {
-        positions.isEmpty || positions[slot.index] == 0 ? nil : copies[Int(positions[slot.index]) - 1]
+        guard !positions.isEmpty else { return nil }
+        let position = Int(positions[slot.index])
+        return position == 0 ? nil : copies[position - 1]
     }
 
     /// The latest clock reading in the report. The driver rejects the report if this reading is too far in the future.
-    package var latestClock: UInt64 { copies.reduce(origin) { max($0, $1.origin, $1.term) } }
+    package var latestClock: UInt64 {
+        copies.reduce(origin) { latest, copy in max(latest, copy.origin, copy.term) }
+    }
 }
 
 // MARK: Encoding
 
 extension SlotReport {
-    private static let headerBytes = 10
-    private static let copyBytes = 26
-    private static let positionBytes = 4
+    /// The byte offsets in the header, which starts the report.
+    private enum HeaderLayout {
+        static let origin = 0
+        static let copyCount = 8
+        static let size = 10
+    }
+
+    /// The byte offsets in each of the copies that follow the header.
+    private enum CopyLayout {
+        static let origin = 0
+        static let term = 8
+        static let previousTerm = 16
+        static let rank = 24
+        static let flags = 25
+        static let size = 26
+    }
+
+    /// The byte offsets in each of the records that end the report. A record maps one slot to the position of its copy.
+    private enum SlotLayout {
+        static let slot = 0
+        static let position = 2
+        static let size = 4
+    }
+
+    private struct Flags: OptionSet {
+        let rawValue: UInt8
+
+        static let complete = Flags(rawValue: 1 << 0)
+        static let stale = Flags(rawValue: 1 << 1)
+        static let lastOwner = Flags(rawValue: 1 << 2)
+        static let empty = Flags(rawValue: 1 << 3)
+        static let serving = Flags(rawValue: 1 << 4)
+        static let laggingReplica = Flags(rawValue: 1 << 5)
+        static let dormant = Flags(rawValue: 1 << 6)
+        static let catchingUp = Flags(rawValue: 1 << 7)
+
+        mutating func insert(_ flag: Flags, if condition: Bool) {
+            if condition {
+                insert(flag)
+            }
+        }
+    }
 
     /// The encoded report. The format is described at `ClaimAnswer.report` in `peer.proto`.
     package var bytes: [UInt8] {
@@ -48,60 +91,89 @@ extension SlotReport {
         bytes.append(littleEndian: origin)
         bytes.append(littleEndian: UInt16(copies.count))
         for copy in copies {
-            // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
-            let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
-            for clock in [copy.origin, copy.term, previousTerm] {
-                bytes.append(littleEndian: clock)
-            }
-            let flags = [
-                copy.isComplete, copy.isStale, copy.isLastOwner, copy.isEmpty, copy.isServing, copy.hasLaggingReplica, copy.isDormant,
-                copy.isCatchingUp,
-            ]
-            bytes += [copy.rank, flags.reversed().reduce(0) { $0 << 1 | ($1 ? 1 : 0) }]
+            Self.encode(copy, into: &bytes)
         }
+
         var slot = 0
         while slot < positions.count {
             if positions[slot] != 0 {
-                bytes.append(littleEndian: UInt32(slot) | UInt32(positions[slot]) << 16)
+                bytes.append(littleEndian: UInt16(slot))
+                bytes.append(littleEndian: positions[slot])
             }
             slot += 1
         }
         return bytes
     }
 
+    private static func encode(_ copy: SlotCopy, into bytes: inout [UInt8]) {
+        var flags: Flags = []
+        flags.insert(.complete, if: copy.isComplete)
+        flags.insert(.stale, if: copy.isStale)
+        flags.insert(.lastOwner, if: copy.isLastOwner)
+        flags.insert(.empty, if: copy.isEmpty)
+        flags.insert(.serving, if: copy.isServing)
+        flags.insert(.laggingReplica, if: copy.hasLaggingReplica)
+        flags.insert(.dormant, if: copy.isDormant)
+        flags.insert(.catchingUp, if: copy.isCatchingUp)
+        // All eight flags are taken. A stale copy has no use for its previous term, so that field carries a ninth.
+        let previousTerm = copy.wasReplicaThroughout ? copy.term : copy.previousTerm
+
+        bytes.append(littleEndian: copy.origin)
+        bytes.append(littleEndian: copy.term)
+        bytes.append(littleEndian: previousTerm)
+        bytes.append(copy.rank)
+        bytes.append(flags.rawValue)
+    }
+
+    /// Decodes the ``bytes`` of another peer's report.
     package init(_ bytes: UnsafeRawBufferPointer) throws(WireError) {
-        func read<Value: FixedWidthInteger & BitwiseCopyable>(_ offset: Int) -> Value {
-            Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: Value.self))
+        guard bytes.count >= HeaderLayout.size else { throw .undecodable }
+        origin = Self.read(UInt64.self, from: bytes, at: HeaderLayout.origin)
+        let copyCount = Int(Self.read(UInt16.self, from: bytes, at: HeaderLayout.copyCount))
+
+        let copiesEnd = HeaderLayout.size + copyCount * CopyLayout.size
+        let slotBytes = bytes.count - copiesEnd
+        guard slotBytes >= 0, slotBytes.isMultiple(of: SlotLayout.size) else { throw .undecodable }
+        for offset in stride(from: HeaderLayout.size, to: copiesEnd, by: CopyLayout.size) {
+            copies.append(Self.decodeCopy(from: bytes, at: offset))
         }
-        guard bytes.count >= Self.headerBytes else { throw .undecodable }
-        origin = read(0)
-        let count = Int(read(8) as UInt16)
-        let end = Self.headerBytes + count * Self.copyBytes
-        guard end <= bytes.count, (bytes.count - end).isMultiple(of: Self.positionBytes) else { throw .undecodable }
-        for offset in stride(from: Self.headerBytes, to: end, by: Self.copyBytes) {
-            let flags = bytes[offset + 25]
-            var copy = SlotCopy(origin: read(offset), term: read(offset + 8), rank: bytes[offset + 24])
-            copy.previousTerm = read(offset + 16)
-            copy.isComplete = flags & 1 != 0
-            copy.isStale = flags & 2 != 0
-            copy.isLastOwner = flags & 4 != 0
-            copy.isEmpty = flags & 8 != 0
-            copy.isServing = flags & 16 != 0
-            copy.hasLaggingReplica = flags & 32 != 0
-            copy.isDormant = flags & 64 != 0
-            copy.isCatchingUp = flags & 128 != 0
-            copy.wasReplicaThroughout = copy.isStale && copy.isComplete && copy.previousTerm == copy.term
-            copies.append(copy)
-        }
-        if end < bytes.count {
+
+        if slotBytes > 0 {
             positions = [UInt16](repeating: 0, count: Slot.count)
         }
-        for offset in stride(from: end, to: bytes.count, by: Self.positionBytes) {
-            let pair: UInt32 = read(offset)
-            let slot = Int(pair & 0xFFFF)
-            let position = UInt16(pair >> 16)
-            guard slot < Slot.count, position <= count else { throw .undecodable }
+        for offset in stride(from: copiesEnd, to: bytes.count, by: SlotLayout.size) {
+            let slot = Int(Self.read(UInt16.self, from: bytes, at: offset + SlotLayout.slot))
+            let position = Self.read(UInt16.self, from: bytes, at: offset + SlotLayout.position)
+            guard slot < Slot.count, position <= copyCount else { throw .undecodable }
             positions[slot] = position
         }
+    }
+
+    private static func decodeCopy(from bytes: UnsafeRawBufferPointer, at offset: Int) -> SlotCopy {
+        var copy = SlotCopy()
+        copy.origin = read(UInt64.self, from: bytes, at: offset + CopyLayout.origin)
+        copy.term = read(UInt64.self, from: bytes, at: offset + CopyLayout.term)
+        copy.previousTerm = read(UInt64.self, from: bytes, at: offset + CopyLayout.previousTerm)
+        copy.rank = bytes[offset + CopyLayout.rank]
+
+        let flags = Flags(rawValue: bytes[offset + CopyLayout.flags])
+        copy.isComplete = flags.contains(.complete)
+        copy.isStale = flags.contains(.stale)
+        copy.isLastOwner = flags.contains(.lastOwner)
+        copy.isEmpty = flags.contains(.empty)
+        copy.isServing = flags.contains(.serving)
+        copy.hasLaggingReplica = flags.contains(.laggingReplica)
+        copy.isDormant = flags.contains(.dormant)
+        copy.isCatchingUp = flags.contains(.catchingUp)
+        copy.wasReplicaThroughout = copy.isStale && copy.isComplete && copy.previousTerm == copy.term
+        return copy
+    }
+
+    private static func read<Value: FixedWidthInteger & BitwiseCopyable>(
+        _ type: Value.Type,
+        from bytes: UnsafeRawBufferPointer,
+        at offset: Int
+    ) -> Value {
+        Value(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: type))
     }
 }

@@ -39,17 +39,22 @@ struct SlotState: Sendable {
     /// Whether this peer keeps some of the slot's entries only until the new owner and replicas have them.
     func isPendingHandoff(maxCopies: UInt8) -> Bool {
         guard case .awaitingOwner = phase else { return false }
-        return rank >= maxCopies || rank > copy?.rank ?? rank
+        if rank >= maxCopies {
+            return true
+        }
+        guard let copyRank = copy?.rank else { return false }
+        return rank > copyRank
     }
 
     func availability(maxCopies: Int) -> SlotAvailability {
         switch phase {
         case .absent, .takingOver:
-            .unavailable
+            return .unavailable
         case .owner:
-            .owner
+            return .owner
         case .awaitingOwner, .copying, .replica:
-            rank < maxCopies && !needsTransfer ? .replica : .unavailable
+            let isInSync = rank < maxCopies && !needsTransfer
+            return isInSync ? .replica : .unavailable
         }
     }
 }

@@ -18,7 +18,13 @@ package struct SlotsSince: Hashable, Sendable {
 
 extension [SlotsSince] {
     /// Returns the slot's latest clock reading, or zero if it has none.
-    subscript(_ slot: Slot) -> UInt64 { reduce(0) { $1.slots.contains(slot) ? Swift.max($0, $1.since) : $0 } }
+    subscript(_ slot: Slot) -> UInt64 {
+        var latest: UInt64 = 0
+        for group in self where group.slots.contains(slot) {
+            latest = Swift.max(latest, group.since)
+        }
+        return latest
+    }
 
     /// Adds a slot that is not in the array yet, keeping the array sorted by clock reading. A reading of zero is ignored.
     mutating func insert(_ slot: Slot, since clock: UInt64) {
@@ -27,11 +33,15 @@ extension [SlotsSince] {
         }
         let position = firstIndex { $0.since >= clock } ?? endIndex
         if position < endIndex, self[position].since == clock {
-            return self[position].slots.insert(slot)
+            self[position].slots.insert(slot)
+            return
         }
         insert(SlotsSince(since: clock, slots: SlotSet([slot])), at: position)
-        guard count > SlotsSince.countMax else { return }
-        self[1].slots.formUnion(self[0].slots)
-        removeFirst()
+
+        if count > SlotsSince.countMax {
+            // Round the earliest reading up to the next one.
+            let earliest = removeFirst()
+            self[0].slots.formUnion(earliest.slots)
+        }
     }
 }

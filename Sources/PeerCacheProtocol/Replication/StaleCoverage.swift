@@ -14,7 +14,8 @@ package enum StaleCoverage: Hashable, Sendable {
     init(of staleCopies: [SlotCopy], origin: UInt64, term: UInt64) {
         let wereReplicasThroughout = staleCopies.allSatisfy { copy in
             let isOfLastTerm = copy.origin == origin && copy.term == term
-            return isOfLastTerm && copy.wasReplicaThroughout && !copy.isLastOwner && !copy.isDormant
+            let wasActiveReplica = copy.wasReplicaThroughout && !copy.isLastOwner && !copy.isDormant
+            return isOfLastTerm && wasActiveReplica
         }
         // Two copies of one rank are a replica and its replacement, which count as one.
         let ranks = Set(staleCopies.map(\.rank)).sorted()

@@ -3,6 +3,7 @@ package import PeerCacheStore
 
 /// The result of applying a transfer batch, including the work that is left for the driver.
 package struct TransferBatchResult {
+    /// A value that the batch only announced, because it was too large to include.
     package struct Deferred {
         package var key: OwnedKey
         package var stamp: Stamp
@@ -12,6 +13,7 @@ package struct TransferBatchResult {
         package var ttlMilliseconds: UInt64?
     }
 
+    /// The sender's watermark for one bucket. Raising it before the bucket's deferred values have arrived would reject those values.
     package struct PendingWatermark {
         var bucket: BucketIndex
         var stamp: Stamp
@@ -20,8 +22,9 @@ package struct TransferBatchResult {
         var tombstones: [LocalEntry] = []
     }
 
-    /// `slots` is the number of requested slots that are finished. `next` is the first bucket that is still missing from the next slot.
+    /// The number of requested slots that are finished.
     package var slots = 0
+    /// The first bucket that is still missing from the next slot.
     package var next = 0
     package var bytes = 0
     /// The newer values that were too large for the batch, and must be fetched individually.
