@@ -12,11 +12,17 @@ package struct OpenLists: Hashable, Sendable {
 
     package subscript(voters: [PeerID]) -> VoterList? { lists.first { $0.voters == voters } }
 
+    /// Whether this list is already known, or can be added without exceeding `limit`.
+    func hasRoom(for list: VoterList, limit: Int) -> Bool {
+        lists.count < limit || self[list.voters] != nil
+    }
+
     /// Merges a list that another peer has reported. A list counts as closed only if all reporters agree.
     /// - Returns: Whether the open lists have changed.
     @discardableResult package mutating func merge(_ list: VoterList) -> Bool {
         // This runs for every list of every slot in a seal, so it avoids copies and compares the checksums before the voters.
-        guard let position = lists.indices.first(where: { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }) else {
+        let position = lists.indices.first { lists[$0].votersSum == list.votersSum && lists[$0].voters == list.voters }
+        guard let position else {
             // Copy the reported list instead of building a new one. All slots then share its arrays, which makes comparisons cheap.
             var received = list
             received.adoptedAt = 0
@@ -25,6 +31,7 @@ package struct OpenLists: Hashable, Sendable {
             lists.append(received)
             return true
         }
+
         lists[position].merge(since: list.since)
         if lists[position].closingPlacements.isEmpty {
             return false
@@ -33,15 +40,17 @@ package struct OpenLists: Hashable, Sendable {
         if known == list.closingPlacements, known.count <= VoterList.placementsMax {
             return false
         }
-        var closers: [UInt64] = []
-        if !list.closingPlacements.isEmpty {
-            closers = known + list.closingPlacements.filter { !known.contains($0) }
-            if closers.count > VoterList.placementsMax {
-                closers = []
-            }
-        }
-        lists[position].closingPlacements = closers
-        return closers != known
+
+        let combined = Self.combineClosingPlacements(known, with: list.closingPlacements)
+        lists[position].closingPlacements = combined
+        return combined != known
+    }
+
+    /// Returns no placements, which leaves the list open, if the reporter knows of none or there are too many to remember.
+    private static func combineClosingPlacements(_ known: [UInt64], with reported: [UInt64]) -> [UInt64] {
+        guard !reported.isEmpty else { return [] }
+        let combined = known + reported.filter { !known.contains($0) }
+        return combined.count <= VoterList.placementsMax ? combined : []
     }
 
     /// Records that this peer is leaving a placement.
@@ -52,7 +61,7 @@ package struct OpenLists: Hashable, Sendable {
         _ voters: [PeerID],
         adoptedAt: UInt64,
         since: UInt64,
-        _ placement: UInt64,
+        placement: UInt64,
         votedAt: UInt64?,
         shared: inout Set<VoterList>
     ) {
@@ -62,18 +71,15 @@ package struct OpenLists: Hashable, Sendable {
         list.adoptedAt = adoptedAt
         list.closingPlacements = []
         if let votedAt {
-            // A placement's digest can recur after departed members are purged. A duplicate would count this peer as two voters.
-            if let position = list.votedPlacements.firstIndex(of: placement) {
-                list.votedPlacements.remove(at: position)
-                list.votedAt.remove(at: position)
-            }
-            list.votedPlacements = (list.votedPlacements + [placement]).suffix(VoterList.placementsMax)
-            list.votedAt = (list.votedAt + [votedAt]).suffix(VoterList.placementsMax)
+            list.recordVote(under: placement, at: votedAt)
         }
+
+        let sharedList = shared.insert(list).memberAfterInsert
         lists.removeAll { $0.voters == list.voters }
-        lists.append(shared.insert(list).memberAfterInsert)
+        lists.append(sharedList)
     }
 
+    /// Drops the lists in which this peer never voted.
     mutating func dropUnvoted() {
         lists.removeAll { $0.votedPlacements.isEmpty }
     }

@@ -42,7 +42,7 @@ package struct QuorumRead: Sendable {
 
         /// Compares two entries by source version, and then by stamp.
         func isOlder(than other: Response) -> Bool {
-            version != other.version ? version < other.version : latestKnownStamp < other.latestKnownStamp
+            (version, latestKnownStamp) < (other.version, other.latestKnownStamp)
         }
 
         /// Whether this voter knows of nothing newer than `newest`. This is false if the voter has no entry and its watermark is above the
@@ -53,16 +53,16 @@ package struct QuorumRead: Sendable {
 
         /// Whether this voter's entry or watermark is at least as new as `newest`. Watermarks are ignored if `newest` has a source version.
         func isNotOlder(than newest: Response) -> Bool {
-            hasEntry ? !isOlder(than: newest) : newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
+            if hasEntry {
+                return !isOlder(than: newest)
+            }
+            return newest.version == 0 && latestKnownStamp >= newest.latestKnownStamp
         }
 
         func isSame(as other: Response) -> Bool {
             hasEntry && latestKnownStamp == other.latestKnownStamp && version == other.version
         }
     }
-
-    /// The ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
-    package private(set) var version: UInt64 = 0
 
     private enum Voter: Sendable, Equatable {
         case idle
@@ -71,20 +71,34 @@ package struct QuorumRead: Sendable {
         case answered(Response)
     }
 
-    private let quorumSizes: QuorumSizes
-    private let responsesMin: Int
-    private var voters: [Voter]
-
+    /// The state of the write-back to one voter.
     private enum Write: Sendable, Equatable {
         case none
         case sent(version: UInt64)
         case failed
+
+        var isInFlight: Bool {
+            guard case .sent = self else { return false }
+            return true
+        }
     }
 
+    private struct VoterResponse {
+        let voter: Int
+        let response: Response
+    }
+
+    /// The ``SourceVersion`` of the value that ``Step/write(_:to:)`` sends.
+    package private(set) var version: UInt64 = 0
+
+    private let quorumSizes: QuorumSizes
+    private let responsesMin: Int
+    private var voters: [Voter]
     private var writes: [Write]
+    /// The voter whose value is being fetched.
     private var fetchingFrom: Int?
     /// The voters that have already been asked for the value.
-    private var tried: [Int] = []
+    private var askedForValue: [Int] = []
 
     /// - Parameters:
     ///   - voters: The number of voters in the slot's list.
@@ -114,8 +128,8 @@ package struct QuorumRead: Sendable {
             writes[voter] = .failed
         }
         if case .answered = voters[voter] {
-            return
-        }  // Its earlier response is still valid.
+            return  // Its earlier response is still valid.
+        }
         voters[voter] = .failed
     }
 
@@ -139,68 +153,89 @@ package struct QuorumRead: Sendable {
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
-        let responses = voters.enumerated().compactMap { position, voter -> (Int, Response)? in
-            if case .answered(let response) = voter {
-                (position, response)
-            } else {
-                nil
-            }
-        }
-        let highest = responses.map(\.1.latestKnownStamp).max() ?? .zero
-        guard let newest = responses.map(\.1).filter(\.hasEntry).max(by: { $0.isOlder(than: $1) }) else {
+        let responses = collectResponses()
+        let entries = responses.lazy.map(\.response).filter(\.hasEntry)
+        guard let newest = entries.max(by: { $0.isOlder(than: $1) }) else {
             if responses.count >= responsesMin {
-                return .miss(latestKnownStamp: highest)
+                return miss(responses)
             }
-            return queryMore(max(quorumSizes.votersMin, responsesMin) - responses.count, otherwise: .noQuorum)
+            let needed = max(quorumSizes.votersMin, responsesMin)
+            return queryMore(needed - responses.count, otherwise: .noQuorum)
         }
-        let stamp = newest.latestKnownStamp
+
         // A voter with a watermark above the newest stamp may have dropped a newer value, so it does not count toward the read quorum.
-        guard responses.count(where: { $0.1.isNotNewer(than: newest) }) >= quorumSizes.readFrom else {
-            let wanted = responses.count >= quorumSizes.votersMin ? voters.count : quorumSizes.votersMin - responses.count
-            return queryMore(wanted, otherwise: missOrNoQuorum(responses.count, highest))
+        let confirmingCount = responses.count { $0.response.isNotNewer(than: newest) }
+        guard confirmingCount >= quorumSizes.readFrom else {
+            let missingCount = quorumSizes.votersMin - responses.count
+            let wanted = missingCount > 0 ? missingCount : voters.count
+            return queryMore(wanted, otherwise: missOrNoQuorum(responses))
         }
-        let source = responses.first { $0.1.isSame(as: newest) && ($0.1.hasValue || $0.1.isTombstone) }
-        guard let source else {
-            if fetchingFrom != nil {
-                return .wait
-            }
-            guard let candidate = responses.first(where: { $0.1.isSame(as: newest) && !tried.contains($0.0) }) else {
-                return missOrNoQuorum(responses.count, highest)
-            }
-            tried.append(candidate.0)
-            fetchingFrom = candidate.0
-            return .fetchValue(candidate.0)
+
+        let source = responses.first { candidate in
+            let isComplete = candidate.response.hasValue || candidate.response.isTombstone
+            return isComplete && candidate.response.isSame(as: newest)
         }
-        if responses.count(where: { $0.1.isNotOlder(than: newest) }) >= quorumSizes.ackedBy {
-            return source.1.isTombstone ? .miss(latestKnownStamp: highest) : .hit(stamp, valueFrom: source.0)
+        guard let source else { return fetchValue(of: newest, responses) }
+
+        let upToDateCount = responses.count { $0.response.isNotOlder(than: newest) }
+        guard upToDateCount >= quorumSizes.ackedBy else { return writeBack(newest, responses) }
+
+        if source.response.isTombstone {
+            return miss(responses)
         }
-        let lagging = voters.indices.filter { position in
-            if case .answered(let response) = voters[position] {
-                return !response.isNotOlder(than: newest) && writes[position] == .none
+        return .hit(newest.latestKnownStamp, valueFrom: source.voter)
+    }
+
+    private func collectResponses() -> [VoterResponse] {
+        var responses: [VoterResponse] = []
+        for (voter, state) in voters.enumerated() {
+            if case .answered(let response) = state {
+                responses.append(VoterResponse(voter: voter, response: response))
             }
-            return writes[position] == .none
         }
-        let isWriting = writes.contains {
-            if case .sent = $0 {
-                true
-            } else {
-                false
-            }
+        return responses
+    }
+
+    /// Asks the voters that have the newest entry for its value, one at a time.
+    private mutating func fetchValue(of newest: Response, _ responses: [VoterResponse]) -> Step {
+        guard fetchingFrom == nil else { return .wait }
+        let candidate = responses.first { $0.response.isSame(as: newest) && !askedForValue.contains($0.voter) }
+        guard let voter = candidate?.voter else { return missOrNoQuorum(responses) }
+
+        askedForValue.append(voter)
+        fetchingFrom = voter
+        return .fetchValue(voter)
+    }
+
+    /// Writes the newest entry to the voters that are not known to have it.
+    private mutating func writeBack(_ newest: Response, _ responses: [VoterResponse]) -> Step {
+        let lagging = voters.indices.filter { voter in
+            guard writes[voter] == .none else { return false }
+            guard case .answered(let response) = voters[voter] else { return true }
+            return !response.isNotOlder(than: newest)
         }
         if lagging.isEmpty {
-            return isWriting ? .wait : missOrNoQuorum(responses.count, highest)
+            let isWriting = writes.contains(where: \.isInFlight)
+            return isWriting ? .wait : missOrNoQuorum(responses)
         }
-        for position in lagging {
-            writes[position] = .sent(version: newest.version)
+
+        for voter in lagging {
+            writes[voter] = .sent(version: newest.version)
         }
         version = newest.version
-        return .write(stamp, to: lagging)
+        return .write(newest.latestKnownStamp, to: lagging)
     }
 
-    private func missOrNoQuorum(_ responseCount: Int, _ highest: Stamp) -> Step {
-        responseCount >= responsesMin ? .miss(latestKnownStamp: highest) : .noQuorum
+    private func miss(_ responses: [VoterResponse]) -> Step {
+        let highest = responses.lazy.map(\.response.latestKnownStamp).max() ?? .zero
+        return .miss(latestKnownStamp: highest)
     }
 
+    private func missOrNoQuorum(_ responses: [VoterResponse]) -> Step {
+        responses.count >= responsesMin ? miss(responses) : .noQuorum
+    }
+
+    /// Queries idle voters until `count` queries are in flight. Returns `otherwise` if no voter is left to query or to wait for.
     private mutating func queryMore(_ count: Int, otherwise: Step) -> Step {
         let waiting = voters.count { $0 == .queried }
         if waiting >= count {

@@ -7,9 +7,9 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
 
     /// Returns `nil` unless R and W are in `1...N`, N is at most 7, and R + W > N.
     package init?(copies: Int, readFrom: Int, ackedBy: Int) {
-        guard (1...Placement.ranksMax).contains(copies), (1...copies).contains(readFrom), (1...copies).contains(ackedBy),
-            readFrom + ackedBy > copies
-        else { return nil }
+        guard (1...Placement.ranksMax).contains(copies) else { return nil }
+        guard (1...copies).contains(readFrom), (1...copies).contains(ackedBy) else { return nil }
+        guard readFrom + ackedBy > copies else { return nil }
         self.copies = copies
         self.readFrom = readFrom
         self.ackedBy = ackedBy
@@ -21,19 +21,34 @@ package struct QuorumSizes: Hashable, Comparable, Sendable {
     /// Returns how many voters of an old list must stop voting before the new voters may start. `count` is the size of the old list. The
     /// voters that remain must be too few to read or write. The result is also a majority, so any two groups of that size overlap.
     package func sealQuorum(of count: Int) -> Int {
-        max(count - min(readFrom, ackedBy) + 1, count / 2 + 1)
+        let remainingMax = min(readFrom, ackedBy) - 1
+        let majority = count / 2 + 1
+        return max(count - remainingMax, majority)
     }
 
     /// The number of voters that must know a load's lease before the loader starts. A later write first asks R voters for their stamps, and
     /// at least one of them knows the lease. The write therefore gets a higher stamp, so the loaded value cannot overwrite it.
     package var leaseQuorum: Int { max(readFrom, copies - readFrom + 1) }
 
+    // On the wire, each size takes four bits. `copies` is in the lowest four.
+    private static let sizeMask = 0xF
+    private static let readFromShift = 4
+    private static let ackedByShift = 8
+    private static let codeMax: UInt32 = 0xFFF
+
     /// The wire encoding of the three sizes.
-    package var code: UInt32 { UInt32(copies | readFrom << 4 | ackedBy << 8) }
+    package var code: UInt32 {
+        UInt32(copies | (readFrom << Self.readFromShift) | (ackedBy << Self.ackedByShift))
+    }
 
     package init?(code: UInt32) {
-        guard code < 4_096 else { return nil }
-        self.init(copies: Int(code & 15), readFrom: Int(code >> 4 & 15), ackedBy: Int(code >> 8))
+        guard code <= Self.codeMax else { return nil }
+        let bits = Int(code)
+        self.init(
+            copies: bits & Self.sizeMask,
+            readFrom: (bits >> Self.readFromShift) & Self.sizeMask,
+            ackedBy: (bits >> Self.ackedByShift) & Self.sizeMask
+        )
     }
 
     package static func < (left: QuorumSizes, right: QuorumSizes) -> Bool {

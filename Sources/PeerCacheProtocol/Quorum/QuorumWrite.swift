@@ -20,6 +20,7 @@ package struct QuorumWrite: Sendable {
         case unstorable(Stamp)
     }
 
+    /// A voter's state in the first round, which asks for stamps.
     private enum Voter: Sendable {
         case idle
         case queried
@@ -27,6 +28,7 @@ package struct QuorumWrite: Sendable {
         case answered
     }
 
+    /// A voter's response in the second round, which sends the write.
     private enum Ack: Sendable {
         case none
         case refused
@@ -36,7 +38,7 @@ package struct QuorumWrite: Sendable {
 
     private let quorumSizes: QuorumSizes
     private var voters: [Voter]
-    private var highest = Stamp.zero
+    private var highestKnownStamp = Stamp.zero
     private var acks: [Ack]
     private var isWritten = false
     /// The write's stamp, which never changes once it has been set.
@@ -53,7 +55,7 @@ package struct QuorumWrite: Sendable {
     package mutating func answered(_ voter: Int, latestKnownStamp stamp: Stamp) {
         guard voters.indices.contains(voter), voters[voter] != .answered else { return }
         voters[voter] = .answered
-        highest = max(highest, stamp)
+        highestKnownStamp = max(highestKnownStamp, stamp)
     }
 
     package mutating func failed(_ voter: Int) {
@@ -62,7 +64,9 @@ package struct QuorumWrite: Sendable {
     }
 
     package mutating func setStamp(_ stamp: Stamp) {
-        self.stamp = self.stamp ?? stamp
+        if self.stamp == nil {
+            self.stamp = stamp
+        }
     }
 
     /// Records that a voter has stored the write or has a newer entry.
@@ -74,15 +78,15 @@ package struct QuorumWrite: Sendable {
 
     /// Records that a voter has rejected the write, but may accept a retry.
     package mutating func refused(_ voter: Int) {
-        note(.refused, voter)
+        recordRejection(.refused, by: voter)
     }
 
     /// Records that a voter's watermark has reached the write's stamp. Retries reuse that stamp, so the voter can never store the write.
     package mutating func recordUnstorable(_ voter: Int) {
-        note(.unstorable, voter)
+        recordRejection(.unstorable, by: voter)
     }
 
-    private mutating func note(_ ack: Ack, _ voter: Int) {
+    private mutating func recordRejection(_ ack: Ack, by voter: Int) {
         if acks.indices.contains(voter), acks[voter] == .none {
             acks[voter] = ack
         }
@@ -90,30 +94,42 @@ package struct QuorumWrite: Sendable {
 
     /// Returns all voters that have not been queried yet, and marks them as queried. Call this when a voter is slow.
     package mutating func queryRemainingVoters() -> [Int] {
-        stamp == nil ? voters.replaceMatches(of: .idle, with: .queried) : []
+        guard stamp == nil else { return [] }
+        return voters.replaceMatches(of: .idle, with: .queried)
     }
 
     /// Returns the next step. The machine assumes that the caller carries out every `.query` and `.write`.
     package mutating func next() -> Step {
         guard voters.count >= quorumSizes.votersMin else { return .noQuorum }
-        if let stamp {
-            if !isWritten {
-                isWritten = true
-                return .write(stamp)
-            }
-            let ackCount = acks.count { $0 == .acknowledged }
-            let unstorable = acks.count { $0 == .unstorable }
-            if ackCount >= quorumSizes.ackedBy {
-                return .done(stamp)
-            }
-            if acks.count - unstorable < quorumSizes.ackedBy {
-                return .unstorable(stamp)
-            }
-            return ackCount + acks.count { $0 == .none } < quorumSizes.ackedBy ? .noQuorum : .wait
+        guard let stamp else { return nextInQueryRound() }
+        return nextInWriteRound(stamp)
+    }
+
+    private mutating func nextInWriteRound(_ stamp: Stamp) -> Step {
+        if !isWritten {
+            isWritten = true
+            return .write(stamp)
         }
+
+        let acknowledgedCount = acks.count { $0 == .acknowledged }
+        if acknowledgedCount >= quorumSizes.ackedBy {
+            return .done(stamp)
+        }
+        let storableCount = acks.count { $0 != .unstorable }
+        if storableCount < quorumSizes.ackedBy {
+            return .unstorable(stamp)
+        }
+        let pendingCount = acks.count { $0 == .none }
+        if acknowledgedCount + pendingCount < quorumSizes.ackedBy {
+            return .noQuorum
+        }
+        return .wait
+    }
+
+    private mutating func nextInQueryRound() -> Step {
         let responseCount = voters.count { $0 == .answered }
         if responseCount >= quorumSizes.readFrom {
-            return .makeStamp(above: highest)
+            return .makeStamp(above: highestKnownStamp)
         }
         let waiting = voters.count { $0 == .queried }
         if responseCount + waiting >= quorumSizes.readFrom {

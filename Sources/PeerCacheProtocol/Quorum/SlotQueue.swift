@@ -7,7 +7,8 @@ struct SlotQueue: Sendable {
     private var first = 0
     /// The next bucket to fetch from the slot at the head of the queue.
     var bucket = 0
-    var call: UInt64?
+    /// The pull request in flight.
+    var call: VoterMachine.CallID?
     var retryAt: Instant?
 
     var remaining: ArraySlice<Slot> { slots[first...] }
@@ -31,11 +32,14 @@ struct SlotQueue: Sendable {
     /// - Returns: `false` if the batch made no progress, or if `count` exceeds the number of requested slots.
     mutating func finish(_ request: PullRequest, count: Int, next: Int) -> Bool {
         let requested = request.slots
-        guard count > 0 || next > request.bucket, count <= requested.count else { return false }
+        let madeProgress = count > 0 || next > request.bucket
+        guard madeProgress, count <= requested.count else { return false }
+
         for slot in requested.prefix(count) where remaining.first == slot {
             first += 1
         }
-        bucket = count < requested.count && remaining.first == requested[count] ? next : 0
+        let stoppedInsideHead = count < requested.count && remaining.first == requested[count]
+        bucket = stoppedInsideHead ? next : 0
         if first == slots.count {
             slots = []
             first = 0

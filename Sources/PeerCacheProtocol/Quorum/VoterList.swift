@@ -37,7 +37,7 @@ package struct VoterList: Hashable, Sendable {
         closingPlacements: [UInt64] = []
     ) {
         self.voters = voters.sorted()
-        votersSum = voters.reduce(0) { $0 &+ $1.low }
+        votersSum = voters.reduce(0) { sum, voter in sum &+ voter.low }
         self.since = since
         self.adoptedAt = adoptedAt
         self.votedPlacements = votedPlacements
@@ -50,14 +50,40 @@ package struct VoterList: Hashable, Sendable {
 
     /// A hash that is cheap to compute, because hundreds of thousands of lists are hashed after a membership change.
     var fingerprint: UInt64 {
-        ((votersSum &* 31 &+ since) &* 31 &+ adoptedAt) &* 31 &+ (closingPlacements.last ?? 0) &+ (votedAt.last ?? 0)
+        let multiplier: UInt64 = 31
+        var hash = votersSum
+        hash = hash &* multiplier &+ since
+        hash = hash &* multiplier &+ adoptedAt
+        hash = hash &* multiplier &+ (closingPlacements.last ?? 0)
+        return hash &+ (votedAt.last ?? 0)
     }
 
     package func hash(into hasher: inout Hasher) {
         hasher.combine(fingerprint)
     }
 
+    /// Whether the list is known to be older than this clock reading.
+    func precedes(_ clock: UInt64) -> Bool {
+        since != 0 && since < clock
+    }
+
+    /// Combines another reporter's time with ``since``.
     mutating func merge(since other: UInt64) {
-        since = since == 0 || other == 0 ? 0 : max(since, other)
+        if since == 0 || other == 0 {
+            since = 0
+        } else {
+            since = max(since, other)
+        }
+    }
+
+    /// Records this peer's latest vote under a placement, and forgets the oldest placement if there are too many.
+    mutating func recordVote(under placement: UInt64, at clock: UInt64) {
+        // A placement's digest can recur after departed members are purged. A duplicate would count this peer as two voters.
+        if let position = votedPlacements.firstIndex(of: placement) {
+            votedPlacements.remove(at: position)
+            votedAt.remove(at: position)
+        }
+        votedPlacements = (votedPlacements + [placement]).suffix(Self.placementsMax)
+        votedAt = (votedAt + [clock]).suffix(Self.placementsMax)
     }
 }

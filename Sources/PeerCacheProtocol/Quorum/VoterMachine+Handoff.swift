@@ -4,41 +4,46 @@ internal import PeerCacheCore
 extension VoterMachine {
     /// Asks other voters whether they have started voting. When all of a slot's voters have started, this peer drops the slot's old state.
     mutating func query(_ effects: inout [Effect]) {
-        guard queryAt.map({ $0 <= now }) ?? true else { return }
+        if let queryAt, now < queryAt {
+            return
+        }
         queryAt = now + configuration.queryInterval
+
         var queries = SortedMap<PeerID, SlotSet>()
         for slot in slotsAwaitingCleanup.slots {
-            for peer in finish(slot, &effects) where present.contains(peer) {
+            let nonVoting = cleanUpIfAllAreVoting(slot, &effects)
+            for peer in nonVoting where present.contains(peer) {
                 queries.insert(slot, for: peer)
             }
         }
+
         for (peer, slots) in queries where !isQuerying(peer) {
             for part in slots.slots.slices(of: Seal.slotsMax).map(SlotSet.init) {
-                call(.seal(Seal(placement: placement.digest, slots: part, isQuery: true)), of: peer, as: .query(peer, part), &effects)
+                let seal = Seal(placement: placement.digest, slots: part, isQuery: true)
+                call(.seal(seal), of: peer, as: .query(peer, part), &effects)
             }
         }
     }
 
     private func isQuerying(_ peer: PeerID) -> Bool {
-        calls.values.contains {
-            if case .query(peer, _) = $0 {
-                true
-            } else {
-                false
-            }
-        }  // The order does not matter.
+        for case .query(peer, _) in calls.values {
+            return true
+        }
+        return false
     }
 
     /// The slots for which this peer still has old entries or old voter lists. Both are dropped when all of the slot's voters are voting.
     private var slotsAwaitingCleanup: SlotSet {
-        storedSlots.subtracting(assignedSlots).union(slotsWithLists).subtracting(nonVotingSlots).subtracting(handedOffSlots)
+        let movedAway = storedSlots.subtracting(assignedSlots)
+        let withOldState = movedAway.union(slotsWithLists)
+        return withOldState.subtracting(nonVotingSlots).subtracting(handedOffSlots)
     }
 
     /// Drops a slot's old state if all its voters are voting. Call this promptly, because open lists slow down the next placement change.
     /// - Returns: The voters that are not known to be voting yet.
-    @discardableResult private mutating func finish(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
+    @discardableResult private mutating func cleanUpIfAllAreVoting(_ slot: Slot, _ effects: inout [Effect]) -> [PeerID] {
         let voters = voters(slot)
-        let nonVoting = voters.filter { $0 != me && responses[$0]?.voting.contains(slot) != true }
+        let nonVoting = voters.filter { $0 != me && !responses.isVoting($0, on: slot) }
         if nonVoting.isEmpty, !voters.isEmpty {
             if voting.contains(slot) {
                 close(slot)
@@ -51,9 +56,10 @@ extension VoterMachine {
 
     mutating func queryAnswered(by peer: PeerID, requested slots: SlotSet, _ response: Response, _ effects: inout [Effect]) {
         guard case .sealed(let response) = response else { return }
-        responses.change(peer, default: PeerResponses()) { $0.voting.formUnion(response.voting.intersection(slots)) }
-        for slot in response.voting.intersection(slots).intersection(slotsAwaitingCleanup).slots {
-            finish(slot, &effects)
+        let nowVoting = response.voting.intersection(slots)
+        responses.change(peer, default: PeerResponses()) { $0.voting.formUnion(nowVoting) }
+        for slot in nowVoting.intersection(slotsAwaitingCleanup).slots {
+            cleanUpIfAllAreVoting(slot, &effects)
         }
     }
 

@@ -6,7 +6,8 @@ extension VoterMachine {
     /// Fetches the slot from these peers. This peer starts voting after it has merged the data from all of them.
     mutating func fetch(_ slot: Slot, from peers: [PeerID]) {
         if peers.isEmpty {
-            return vote(slot)
+            vote(slot)
+            return
         }
         sourcesLeft[slot.index] = UInt8(clamping: peers.count)
         for peer in peers {
@@ -21,12 +22,15 @@ extension VoterMachine {
         sources.updateAll { _, queue in queue.remove(slots) }
     }
 
-    mutating func fetch(_ effects: inout [Effect]) {
+    /// Requests the next transfer batch from each source that has no request in flight.
+    mutating func sendPulls(_ effects: inout [Effect]) {
         sources.removeAll { _, queue in queue.remaining.isEmpty && queue.call == nil }
         for peer in sources.keys {
-            guard let queue = sources[peer], queue.call == nil, queue.retryAt.map({ $0 <= now }) ?? true, !queue.remaining.isEmpty else {
+            guard let queue = sources[peer], queue.call == nil, !queue.remaining.isEmpty else { continue }
+            if let retryAt = queue.retryAt, now < retryAt {
                 continue
             }
+
             let request = PullRequest(slots: Array(queue.remaining.prefix(PullRequest.slotsMax)), bucket: queue.bucket)
             call(.pull(request), of: peer, as: .pull(peer, request), &effects)
             sources.change(peer) { $0.call = lastCall }
@@ -36,13 +40,28 @@ extension VoterMachine {
     mutating func pulled(_ id: CallID, from peer: PeerID, request: PullRequest, _ response: Response) {
         guard sources[peer]?.call == id else { return }
         sources.change(peer) { $0.call = nil }
-        guard case .pulled(let count, let next, _) = response,
-            sources.change(peer, { $0.finish(request, count: count, next: next) }) == true
-        else {
-            _ = sources.change(peer) { $0.retryAt = now + configuration.retryAfter }
+
+        guard case .pulled(let count, let next, _) = response else {
+            delayNextPull(from: peer)
             return
         }
-        for slot in request.slots.prefix(count) where sourcesLeft[slot.index] > 0 {
+        let madeProgress = sources.change(peer) { $0.finish(request, count: count, next: next) }
+        guard madeProgress == true else {
+            delayNextPull(from: peer)
+            return
+        }
+
+        finishFetching(request.slots.prefix(count))
+    }
+
+    private mutating func delayNextPull(from peer: PeerID) {
+        let retryTime = now + configuration.retryAfter
+        sources.change(peer) { $0.retryAt = retryTime }
+    }
+
+    /// Records that one source has delivered these slots. Starts voting on those that have no other source left.
+    private mutating func finishFetching(_ slots: ArraySlice<Slot>) {
+        for slot in slots where sourcesLeft[slot.index] > 0 {
             sourcesLeft[slot.index] -= 1
             if sourcesLeft[slot.index] == 0 {
                 vote(slot)

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// The inputs and effects that the machine exchanges with its driver, and the requests that it sends to other members.
 extension VoterMachine {
     package typealias CallID = UInt64
 

@@ -3,35 +3,54 @@ internal import PeerCacheCore
 extension VoterMachine {
     /// The combined responses of one peer under the current placement.
     struct PeerResponses: Sendable {
+        /// The discard times in one response, and the slots for which no later response has arrived.
+        private struct DiscardReport {
+            var slots: SlotSet
+            let times: [SlotsSince]
+        }
+
+        private struct ReportedList {
+            let list: VoterList
+            var slots: SlotSet
+        }
+
+        /// The slots for which the peer has answered a seal that is still current.
         var sealed = SlotSet()
+
+        // Each of these is the union of the matching property in the peer's ``SealResponse`` values.
         var voting = SlotSet()
         var bootstrappedSlots = SlotSet()
         var empty = SlotSet()
         /// The highest ``SealResponse/since`` that the peer has sent.
         var since: UInt64 = 0
         /// The times at which the peer discarded slots. Each slot's time comes from the peer's latest response about that slot.
-        var times: [(slots: SlotSet, discardTimes: [SlotsSince])] = []
+        private var discardReports: [DiscardReport] = []
         /// The voter lists that the peer has belonged to. There may be hundreds, so they are looked up by ``VoterList/votersSum``. The
         /// dictionary is never iterated.
-        private var reportedLists: [UInt64: [(list: VoterList, slots: SlotSet)]] = [:]
+        private var reportedLists: [UInt64: [ReportedList]] = [:]
 
         func discardedAt(_ slot: Slot) -> UInt64 {
-            times.first { $0.slots.contains(slot) }?.discardTimes[slot] ?? 0
+            let report = discardReports.first { $0.slots.contains(slot) }
+            return report?.times[slot] ?? 0
         }
 
-        mutating func note(_ discardTimes: [SlotsSince], of slots: SlotSet) {
-            for position in times.indices {
-                times[position].slots.subtract(slots)
+        mutating func record(_ discardTimes: [SlotsSince], of slots: SlotSet) {
+            for position in discardReports.indices {
+                discardReports[position].slots.subtract(slots)
             }
-            times.removeAll { $0.slots.isEmpty }
-            times.append((slots, discardTimes))
+            discardReports.removeAll { $0.slots.isEmpty }
+            discardReports.append(DiscardReport(slots: slots, times: discardTimes))
         }
 
-        func reportedLists(_ list: VoterList, _ slot: Slot) -> VoterList? {
-            reportedLists[list.votersSum]?.first { $0.slots.contains(slot) && $0.list.voters == list.voters }?.list
+        /// Returns the peer's own version of a list, which includes the votes that the peer has cast in it.
+        func reportedList(matching list: VoterList, for slot: Slot) -> VoterList? {
+            let candidates = reportedLists[list.votersSum]
+            let match = candidates?.first { $0.slots.contains(slot) && $0.list.voters == list.voters }
+            return match?.list
         }
 
-        mutating func note(_ open: OpenList) {
+        /// Records a list that the peer has belonged to. For its slots, it replaces any earlier report with the same voters.
+        mutating func record(_ open: OpenList) {
             let sum = open.list.votersSum
             var same = reportedLists.removeValue(forKey: sum) ?? []
             for position in same.indices where same[position].list.voters == open.list.voters {
@@ -41,14 +60,30 @@ extension VoterMachine {
                 }
             }
             same.removeAll { $0.slots.isEmpty }
+
             if let position = same.firstIndex(where: { $0.list == open.list }) {
                 for slot in open.slots {
                     same[position].slots.insert(slot)
                 }
             } else {
-                same.append((open.list, SlotSet(open.slots)))
+                same.append(ReportedList(list: open.list, slots: SlotSet(open.slots)))
             }
             reportedLists[sum] = same
         }
+    }
+}
+
+/// Looks up what one peer has reported about one slot. The result is `false` for a peer that has not responded.
+extension SortedMap<PeerID, VoterMachine.PeerResponses> {
+    func hasSealed(_ slot: Slot, at peer: PeerID) -> Bool {
+        self[peer]?.sealed.contains(slot) ?? false
+    }
+
+    func hasBootstrapped(_ slot: Slot, at peer: PeerID) -> Bool {
+        self[peer]?.bootstrappedSlots.contains(slot) ?? false
+    }
+
+    func isVoting(_ peer: PeerID, on slot: Slot) -> Bool {
+        self[peer]?.voting.contains(slot) ?? false
     }
 }

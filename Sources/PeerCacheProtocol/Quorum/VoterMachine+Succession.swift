@@ -2,6 +2,13 @@ internal import PeerCacheCore
 
 /// Seals the former voters of a slot, and starts voting when enough of them have promised to stop.
 extension VoterMachine {
+    /// The delay between rounds of seals is the time since the placement changed, divided by this number.
+    private static let resealBackoffDivisor = 8
+    /// The longest delay between rounds of seals, as a multiple of the shortest.
+    private static let resealBackoffMax = 16
+    /// One in this many rounds seals all members. Some of them may know of old lists that the usual recipients do not know.
+    private static let roundsPerFullReseal = 8
+
     // MARK: Sending seals
 
     /// Sends the seals for these slots again, because their voter lists have changed. Responses to the earlier seals no longer count.
@@ -22,6 +29,7 @@ extension VoterMachine {
         }
     }
 
+    /// Begins the succession of a slot under a new placement. This peer can vote at once if it needs no other peer's response.
     mutating func reconsider(_ slot: Slot, _ effects: inout [Effect]) {
         for peer in recipients(slot) {
             pendingSeals.insert(slot, for: peer)
@@ -36,31 +44,34 @@ extension VoterMachine {
             return present
         }
         let current = voters(slot)
-        return present.filter { peer in current.contains(peer) || open.contains { $0.voters.contains(peer) } }
+        return present.filter { peer in
+            current.contains(peer) || open.contains { list in list.voters.contains(peer) }
+        }
     }
 
     /// Returns the delay between rounds of seals. The delay grows while this peer cannot vote, because the former voters may never return.
     func resealDelay(_ shortest: Duration) -> Duration {
-        max(shortest, min((now - placementChangedAt) / 8, shortest * 16))
+        let backoff = (now - placementChangedAt) / Self.resealBackoffDivisor
+        let longest = shortest * Self.resealBackoffMax
+        return max(shortest, min(backoff, longest))
     }
 
     /// Repeats the seals periodically, because a peer that was not voting when it responded may be voting now.
     mutating func repeatSeals() {
-        guard nonVotingCount > 0, resealAt.map({ $0 <= now }) ?? true else { return }
+        guard nonVotingCount > 0 else { return }
+        if let resealAt, now < resealAt {
+            return
+        }
         resealAt = now + resealDelay(configuration.sealInterval)
-        guard
-            calls.values.allSatisfy({
-                if case .query = $0 {
-                    true
-                } else {
-                    false
-                }
-            })
-        else { return }  // The order does not matter.
+
+        let hasSealOrPullInFlight = calls.values.contains { !$0.isQuery }
+        guard !hasSealOrPullInFlight else { return }
+
         resealCount += 1
+        let sealsAllMembers = resealCount.isMultiple(of: Self.roundsPerFullReseal)
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
-            // In every eighth round, seal all members. Some of them may know of old lists that the usual recipients do not know.
-            for peer in resealCount % 8 == 0 ? present : recipients(slot) {
+            let peers = sealsAllMembers ? present : recipients(slot)
+            for peer in peers {
                 pendingSeals.insert(slot, for: peer)
             }
         }
@@ -68,12 +79,14 @@ extension VoterMachine {
 
     mutating func sendSeals(_ effects: inout [Effect]) {
         for peer in pendingSeals.keys {
-            guard retryAt[peer].map({ $0 <= now }) ?? true, let slots = pendingSeals[peer] else { continue }
-            // Wait for the peer's pending response. Any response can change the lists, and one later seal can cover many such changes.
-            if isSealing(peer) {
+            if let retryTime = retryAt[peer], now < retryTime {
                 continue
             }
-            for part in slots.subtracting(voting).intersection(assignedSlots).slots.slices(of: Seal.slotsMax) {
+            // Wait for the peer's pending response. Any response can change the lists, and one later seal can cover many such changes.
+            guard !isSealing(peer), let slots = pendingSeals[peer] else { continue }
+
+            let unsettled = slots.intersection(nonVotingSlots)
+            for part in unsettled.slots.slices(of: Seal.slotsMax) {
                 var groups = ListGroups()
                 for slot in part {
                     groups.add(lists[slot.index], slot)
@@ -88,13 +101,10 @@ extension VoterMachine {
     }
 
     private func isSealing(_ peer: PeerID) -> Bool {
-        calls.values.contains {
-            if case .seal(peer, _) = $0 {
-                true
-            } else {
-                false
-            }
-        }  // The order does not matter.
+        for case .seal(peer, _) in calls.values {
+            return true
+        }
+        return false
     }
 
     // MARK: Handling responses
@@ -110,43 +120,53 @@ extension VoterMachine {
             retryAt[peer] = now + configuration.retryAfter
             return
         }
+
         let voted = response.voting.subtracting(response.bootstrapped).union(response.previouslyVoted)
-        self.previouslyVotedSlots.formUnion(voted.intersection(slots))
-        note(response, of: peer, about: slots)
+        previouslyVotedSlots.formUnion(voted.intersection(slots))
+        record(response, of: peer, about: slots)
+        mergeLists(response.lists, of: peer, about: slots)
         for slot in slots.slots where assignedSlots.contains(slot) && !voting.contains(slot) {
             evaluate(slot, &effects)
         }
     }
 
-    private mutating func note(_ response: SealResponse, of peer: PeerID, about slots: SlotSet) {
+    private mutating func record(_ response: SealResponse, of peer: PeerID, about slots: SlotSet) {
         var peerState = responses[peer] ?? PeerResponses()
         peerState.sealed.formUnion(slots)
         peerState.since = max(peerState.since, response.since)
         peerState.voting.formUnion(response.voting.intersection(slots))
         peerState.bootstrappedSlots.formUnion(response.bootstrapped.intersection(slots))
         peerState.empty.formUnion(response.empty.intersection(slots))
-        peerState.note(response.discardTimes, of: slots)
+        peerState.record(response.discardTimes, of: slots)
+
         for open in response.lists where open.list.adoptedAt > 0 {
-            peerState.note(open)
+            peerState.record(open)
             guard let latest = open.list.votedAt.max() else { continue }
             for slot in open.slots where slots.contains(slot) {
                 latestVotes[slot.index] = max(latestVotes[slot.index], latest)
             }
         }
         responses[peer] = peerState
-        minSince = responses.values.reduce(.max) { $1.since > 0 ? min($0, $1.since) : $0 }
+
+        let knownTimes = responses.values.lazy.map(\.since).filter { $0 > 0 }
+        minSince = knownTimes.min() ?? .max
+    }
+
+    /// Adds the lists in a response to this peer's open lists. If a slot has no room for a list, the peer is sealed again later.
+    private mutating func mergeLists(_ reported: [OpenList], of peer: PeerID, about slots: SlotSet) {
         var changed = SlotSet()
-        for open in response.lists {
+        for open in reported {
             for slot in open.slots where slots.contains(slot) && !voting.contains(slot) {
-                if lists[slot.index].lists.count < configuration.listsMax || lists[slot.index][open.list.voters] != nil {
-                    slotsWithLists.insert(slot)
-                    if lists[slot.index].merge(open.list) {
-                        changed.insert(slot)
-                    }
-                } else {
+                guard lists[slot.index].hasRoom(for: open.list, limit: configuration.listsMax) else {
                     responses.change(peer) { $0.sealed.remove(slot) }
                     pendingSeals.insert(slot, for: peer)
                     retryAt[peer] = now + configuration.retryAfter
+                    continue
+                }
+                slotsWithLists.insert(slot)
+                let hasChanged = lists[slot.index].merge(open.list)
+                if hasChanged {
+                    changed.insert(slot)
                 }
             }
         }
@@ -158,47 +178,69 @@ extension VoterMachine {
     /// Starts voting on the slot if enough peers have responded. If this peer lacks data, it starts fetching that data first.
     mutating func evaluate(_ slot: Slot, _ effects: inout [Effect]) {
         guard assignedSlots.contains(slot), !voting.contains(slot), sourcesLeft[slot.index] == 0 else { return }
-        let all = voters(slot)
-        guard hasWaitedForVoters || all.allSatisfy({ $0 == me || responses[$0]?.sealed.contains(slot) == true || !present.contains($0) })
-        else { return }
+        let currentVoters = voters(slot)
+        guard hasWaitedForVoters || haveResponded(currentVoters, about: slot) else { return }
+
         pendingFullMerges.insert(slot)
-        let voters = all.filter { responses[$0]?.voting.contains(slot) == true }
         bootstrappedSlots.remove(slot)
-        if voters.count >= quorumSizes.readFrom {
-            let chosen = Array(voters.prefix(quorumSizes.readFrom))
-            if chosen.allSatisfy({ responses[$0]?.bootstrappedSlots.contains(slot) == true }) {
+
+        // A read quorum of the current voters has every completed write, so the former voters need not be consulted.
+        let activeVoters = currentVoters.filter { responses.isVoting($0, on: slot) }
+        if activeVoters.count >= quorumSizes.readFrom {
+            let readQuorum = Array(activeVoters.prefix(quorumSizes.readFrom))
+            if readQuorum.allSatisfy({ responses.hasBootstrapped(slot, at: $0) }) {
                 bootstrappedSlots.insert(slot)
             }
-            return fetch(slot, from: chosen)
+            fetch(slot, from: readQuorum)
+            return
         }
+
         guard mayHaveQuorum(slot) else { return }
         propagateVoteTimes(slot)
         switch decide(slot) {
         case .wait:
-            return
+            break
         case .fetch(let peers, let isFullMerge):
             if !isFullMerge {
                 pendingFullMerges.remove(slot)
             }
-            return fetch(slot, from: peers)
+            fetch(slot, from: peers)
         case .noEarlierVotes:
-            break
+            startWithoutEarlierVotes(slot, activeVoters: activeVoters, &effects)
         }
-        // Fetch from the peers that are already voting. They also found no earlier votes, so they have every entry.
-        if !voters.isEmpty, previouslyVotedSlots.contains(slot) {
-            return fetch(slot, from: voters)
+    }
+
+    /// Whether all of these peers that can be contacted have answered a seal of the slot.
+    private func haveResponded(_ peers: [PeerID], about slot: Slot) -> Bool {
+        peers.allSatisfy { peer in
+            peer == me || responses.hasSealed(slot, at: peer) || !present.contains(peer)
         }
+    }
+
+    private mutating func startWithoutEarlierVotes(_ slot: Slot, activeVoters: [PeerID], _ effects: inout [Effect]) {
+        if previouslyVotedSlots.contains(slot) {
+            // Fetch from the peers that are already voting. They also found no earlier votes, so they have every entry.
+            if !activeVoters.isEmpty {
+                fetch(slot, from: activeVoters)
+                return
+            }
+            // Some peer has voted, but its list is unknown, so that list may have completed writes.
+            if lists[slot.index].isEmpty {
+                return
+            }
+        }
+
         // Start the slot empty if all members confirm that no earlier list has a completed write.
-        guard !previouslyVotedSlots.contains(slot) || !lists[slot.index].isEmpty, present.count + 1 >= configuration.minimumPeers,
-            present.allSatisfy({ responses[$0]?.sealed.contains(slot) == true })
-        else { return }
-        effects += [.discard(slot), .adopt(slot)]
+        guard hasMinimumPeers, present.allSatisfy({ responses.hasSealed(slot, at: $0) }) else { return }
+        effects.append(.discard(slot))
+        effects.append(.adopt(slot))
         bootstrappedSlots.insert(slot)
         vote(slot)
     }
 
     private var hasWaitedForVoters: Bool { now - placementChangedAt >= configuration.voterWaitTime }
 
+    /// Evaluates the waiting slots once more when `voterWaitTime` has passed, because a quorum of responses is now enough.
     mutating func stopWaitingForVoters(_ effects: inout [Effect]) {
         guard !hasStoppedWaiting, hasWaitedForVoters else { return }
         hasStoppedWaiting = true
@@ -221,9 +263,10 @@ extension VoterMachine {
 
     /// Restarts slots empty if they have been unavailable for longer than `resetAfter`. This peer stops waiting for their former voters.
     mutating func resetUnavailableSlots(_ effects: inout [Effect]) {
-        guard let resetAfter = configuration.resetAfter, nonVotingCount > 0, now - placementChangedAt >= resetAfter,
-            present.count + 1 >= configuration.minimumPeers, responses.count + 1 >= configuration.minimumPeers
-        else { return }
+        guard let resetAfter = configuration.resetAfter, nonVotingCount > 0 else { return }
+        guard now - placementChangedAt >= resetAfter else { return }
+        let respondingCount = responses.count + 1  // This peer counts too.
+        guard hasMinimumPeers, respondingCount >= configuration.minimumPeers else { return }
         for slot in nonVotingSlots.slots where sourcesLeft[slot.index] == 0 {
             effects.append(.reset(slot))
             vote(slot)

@@ -68,10 +68,16 @@ package struct VoterMachine: Sendable {
     var lastCall: CallID = 0
     var now = Instant.zero
 
+    /// The purpose of a request in flight, which determines how its response is handled.
     enum Call: Sendable {
         case seal(PeerID, SlotSet)
         case query(PeerID, SlotSet)
         case pull(PeerID, PullRequest)
+
+        var isQuery: Bool {
+            guard case .query = self else { return false }
+            return true
+        }
     }
 
     package init(_ configuration: VoterConfiguration, quorumSizes: QuorumSizes, me: PeerID) {
@@ -94,9 +100,11 @@ package struct VoterMachine: Sendable {
     /// Handles one input and appends its effects. This takes time linear in the number of slots that the input affects.
     package mutating func handle(_ input: Input, now time: Instant, into effects: inout [Effect]) {
         now = max(now, time)
-        let before = voting
+        let votingBefore = voting
+        var isPlacementInput = false
         switch input {
         case .placement(let placement, let present):
+            isPlacementInput = true
             replace(by: placement, present: present, &effects)
         case .answered(let id, let response):
             answered(id, response, &effects)
@@ -105,19 +113,15 @@ package struct VoterMachine: Sendable {
             repeatSeals()
             stopWaitingForVoters(&effects)
         }
+
         sendSeals(&effects)
-        fetch(&effects)
-        if nonVotingCount == 0, voting != before {
+        sendPulls(&effects)
+        // When this peer has just started voting on its last slot, ask the other voters at once whether they are voting too.
+        if nonVotingCount == 0, voting != votingBefore {
             queryAt = nil
         }
         query(&effects)
-        let isNew =
-            if case .placement = input {
-                true
-            } else {
-                false
-            }
-        if isNew || voting != before {
+        if isPlacementInput || voting != votingBefore {
             effects.append(.votes(voting))
         }
     }
@@ -129,11 +133,16 @@ package struct VoterMachine: Sendable {
 
     /// The number of slots that have moved away and are waiting for their new voters to start. This takes time linear in the slot count.
     package var pendingHandoffCount: Int {
-        placement.isEmpty ? 0 : storedSlots.subtracting(assignedSlots).count  // An empty placement has no peer to hand off to.
+        // An empty placement has no peer to hand off to.
+        guard !placement.isEmpty else { return 0 }
+        return storedSlots.subtracting(assignedSlots).count
     }
 
     /// Whether the machine needs a tick every few milliseconds.
     package var isBusy: Bool { nonVotingCount > 0 }
+
+    /// Whether the cluster, including this peer, is large enough to start a slot empty.
+    var hasMinimumPeers: Bool { present.count + 1 >= configuration.minimumPeers }
 
     func voters(_ slot: Slot) -> [PeerID] {
         placement.peers(of: slot, copies: quorumSizes.copies)
@@ -165,6 +174,7 @@ package struct VoterMachine: Sendable {
         if next.digest == placement.digest, !placement.isEmpty {
             return
         }
+
         let index = next.index(of: me)
         let closers = [placement.digest]
         var shared = Set<VoterList>()  // Used only for lookups.
@@ -179,6 +189,15 @@ package struct VoterMachine: Sendable {
             storedSlots.insert(slot)
             effects.append(.adopt(slot))
         }
+
+        begin(next)
+        for slot in configuration.slots where assignedSlots.contains(slot) {
+            reconsider(slot, &effects)
+        }
+    }
+
+    /// Switches to a placement, and resets all state that is valid only under one placement.
+    private mutating func begin(_ next: Placement) {
         placement = next
         adoptedAt = now.hlc
         placementChangedAt = now
@@ -186,22 +205,22 @@ package struct VoterMachine: Sendable {
         votedAt = 0
         resealAt = now + configuration.sealInterval
         hasStoppedWaiting = configuration.voterWaitTime <= .zero
+
         voting = SlotSet()
         fullyMergedSlots = SlotSet()
         bootstrappedSlots = SlotSet()
         handedOffSlots = SlotSet()
         sealedByOthers = SlotSet()
+
         responses = SortedMap()
         latestVotes = [UInt64](repeating: 0, count: configuration.slotRange.upperBound)
         minSince = .max
         retryAt = SortedMap()
+        pendingSeals = SortedMap()
+
         calls = [:]
         sources = SortedMap()
         sourcesLeft = [UInt8](repeating: 0, count: configuration.slotRange.upperBound)
-        pendingSeals = SortedMap()
-        for slot in configuration.slots where assignedSlots.contains(slot) {
-            reconsider(slot, &effects)
-        }
     }
 
     /// Leaves the slot's current voter list. The list is recorded as open if this peer voted in it, or if another peer may have done so.
@@ -220,7 +239,7 @@ package struct VoterMachine: Sendable {
             voters(slot),
             adoptedAt: adoptedAt,
             since: since,
-            placement.digest,
+            placement: placement.digest,
             votedAt: isVoting ? votedAt : nil,
             shared: &shared
         )
@@ -235,8 +254,11 @@ package struct VoterMachine: Sendable {
         if seal.isQuery {
             return response
         }
-        guard recordSeal(seal) else { return nil }
+        guard hasRoom(for: seal.lists) else { return nil }
+
+        recordSeal(seal)
         since = max(since, seal.since)
+
         response.since = since
         response.previouslyVoted = previouslyVotedSlots.intersection(seal.slots)
         response.empty = seal.slots.subtracting(storedSlots)
@@ -250,19 +272,23 @@ package struct VoterMachine: Sendable {
         return response
     }
 
-    /// Records the seal's voter lists, and notes that its sender may start voting. Returns `false` if a slot would have too many lists.
-    private mutating func recordSeal(_ seal: Seal) -> Bool {
-        for open in seal.lists {
-            for slot in open.slots where lists[slot.index].lists.count >= configuration.listsMax {
-                if lists[slot.index][open.list.voters] == nil, !voting.contains(slot) {
-                    return false
-                }
+    /// Whether no slot would exceed `listsMax`. The slots on which this peer is voting do not record the lists, so they always have room.
+    private func hasRoom(for reported: [OpenList]) -> Bool {
+        for open in reported {
+            for slot in open.slots where !voting.contains(slot) {
+                guard lists[slot.index].hasRoom(for: open.list, limit: configuration.listsMax) else { return false }
             }
         }
-        let canBootstrap = present.count + 1 >= configuration.minimumPeers
-        if canBootstrap {
+        return true
+    }
+
+    /// Records the seal's voter lists, and notes that its sender may start voting.
+    private mutating func recordSeal(_ seal: Seal) {
+        // If the cluster is large enough, the sender may start the slots without earlier votes empty.
+        if hasMinimumPeers {
             sealedByOthers.formUnion(seal.slots.subtracting(previouslyVotedSlots))
         }
+
         var changed = SlotSet()
         for open in seal.lists {
             for slot in open.slots where seal.slots.contains(slot) {
@@ -271,12 +297,12 @@ package struct VoterMachine: Sendable {
                     continue
                 }
                 slotsWithLists.insert(slot)
-                if lists[slot.index].merge(open.list), assignedSlots.contains(slot) {
+                let hasChanged = lists[slot.index].merge(open.list)
+                if hasChanged, assignedSlots.contains(slot) {
                     changed.insert(slot)
                 }
             }
         }
         listsChanged(changed)
-        return true
     }
 }
