@@ -2,6 +2,9 @@ package import PeerCacheCore
 
 /// The properties of a member that are needed to compute a placement.
 package struct PlacementMember: Hashable, Sendable {
+    /// The highest weight that counts. The limit keeps the builder's arithmetic from overflowing.
+    static let weightMax = 1_000
+
     package var id: PeerID
     /// The member's relative share of the slots, clamped to 0...1,000. A member with weight zero gets no slots.
     package var weight: Int
@@ -60,6 +63,7 @@ package struct Placement: Sendable {
         guard members.count <= Int(UInt16.max) else {
             throw .members(members.count)
         }
+
         var sorted: [PlacementMember] = []
         for member in members.sorted(by: precedes) where sorted.last?.id != member.id {
             sorted.append(member)
@@ -67,6 +71,7 @@ package struct Placement: Sendable {
         if sorted.count == 1, sorted[0].weight > 0 {
             return single(sorted[0], digest: digest)
         }
+
         var builder = PlacementBuilder(members: sorted, ranks: ranks)
         builder.run()
         return Placement(
@@ -121,7 +126,8 @@ extension Placement {
     /// Like ``peers(of:copies:)``, but returns indices into ``members``, in constant time and without allocating.
     package func peerIndices(of slot: Slot, copies: Int) -> ArraySlice<UInt16> {
         let start = slot.index * ranks
-        return table[start..<start + min(max(copies, 0), ranks)]
+        let count = min(max(copies, 0), ranks)
+        return table[start..<start + count]
     }
 
     /// Returns the last element of ``peers(of:copies:)``, in constant time and without allocating.
@@ -152,7 +158,8 @@ extension Placement {
     /// Returns a peer's position in ``members`` by binary search, or `nil` if it is not a member.
     package func index(of id: PeerID) -> Int? {
         let index = members.partitioningIndex { $0.id >= id }
-        return index < members.count && members[index].id == id ? index : nil
+        guard index < members.count, members[index].id == id else { return nil }
+        return index
     }
 
     /// Counts each member's slots at one rank, in the order of ``members``. All counts are zero for an unused rank. This is O(slots).

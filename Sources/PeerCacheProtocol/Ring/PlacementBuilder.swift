@@ -45,11 +45,12 @@ struct PlacementBuilder: ~Copyable {
     // With the thread sanitizer, Swift 6.3.1 crashes on `buffer[i] += 1` unless these two buffers are declared with `var`.
     /// The number of slots that each peer has at the current rank.
     private var loads: UnsafeMutableBufferPointer<Int>
-    /// The number of peers that have room at the current rank, per zone and in total.
+    /// The number of peers in each zone that have room at the current rank.
     private var peersWithRoomByZone: UnsafeMutableBufferPointer<Int>
     private var peersWithRoom = 0
-    /// The slot that ``makeRoom(_:_:)`` examined last, and the number of slots that it may still examine at the current rank.
+    /// The slot that ``makeRoom(_:_:)`` examined last.
     private var swapCursor = 0
+    /// The number of slots that ``makeRoom(_:_:)`` may still examine at the current rank.
     private var swapBudget = 0
 
     /// The load bound, as a percentage of a peer's fair share.
@@ -59,26 +60,9 @@ struct PlacementBuilder: ~Copyable {
 
     /// - Parameter members: At most 65,535 members, sorted by ID and without duplicates.
     init(members: [PlacementMember], ranks: Int) {
-        let weights = members.map { min(max($0.weight, 0), 1000) }
-        let total = weights.reduce(0, +)
-        var peers: [Peer] = []
-        for (index, weight) in weights.enumerated() where weight > 0 {
-            let scaledLimit = Slot.count * Self.loadPercentMax * weight  // This is at most 1.8 × 10⁹.
-            let slotsMax = (scaledLimit + 100 * total - 1) / (100 * total)
-            peers.append(Peer(member: UInt16(truncatingIfNeeded: index), weight: weight, zone: 0, slotsMax: slotsMax))
-        }
-        func zone(_ peer: Int) -> String {
-            members[Int(peers[peer].member)].zone
-        }
-        var previous: Int?
-        var zoneCount = 0
-        for peer in peers.indices.sorted(by: { zone($0) < zone($1) }) {
-            if previous.map({ zone($0) != zone(peer) }) ?? true {
-                zoneCount += 1
-            }
-            peers[peer].zone = zoneCount - 1
-            previous = peer
-        }
+        var peers = Self.weightedPeers(of: members)
+        let zoneCount = Self.numberZones(of: &peers, members: members)
+
         self.peers = .allocate(copying: peers)
         self.ranks = min(ranks, peers.count)
         self.zoneCount = zoneCount
@@ -96,32 +80,70 @@ struct PlacementBuilder: ~Copyable {
         peersWithRoomByZone.deallocate()
     }
 
+    /// Returns the members that have a nonzero weight, with their load bounds. Their zones are not set yet.
+    private static func weightedPeers(of members: [PlacementMember]) -> [Peer] {
+        let weights = members.map { min(max($0.weight, 0), PlacementMember.weightMax) }
+        let totalWeight = weights.reduce(0, +)
+
+        var peers: [Peer] = []
+        for (index, weight) in weights.enumerated() where weight > 0 {
+            let dividend = Slot.count * loadPercentMax * weight  // This is at most 1.8 × 10⁹.
+            let divisor = 100 * totalWeight
+            let slotsMax = (dividend + divisor - 1) / divisor  // This rounds up.
+            peers.append(Peer(member: UInt16(truncatingIfNeeded: index), weight: weight, zone: 0, slotsMax: slotsMax))
+        }
+        return peers
+    }
+
+    /// Numbers the peers' zones in the order of their names, and returns the number of zones.
+    private static func numberZones(of peers: inout [Peer], members: [PlacementMember]) -> Int {
+        let names = peers.map { members[Int($0.member)].zone }
+        var previousName: String?
+        var zoneCount = 0
+        for peer in peers.indices.sorted(by: { names[$0] < names[$1] }) {
+            if names[peer] != previousName {
+                zoneCount += 1
+            }
+            peers[peer].zone = zoneCount - 1
+            previousName = names[peer]
+        }
+        return zoneCount
+    }
+
+    /// Computes ``table`` and ``ownedSlotCounts``.
     mutating func run() {
         for rank in 0..<ranks {
-            loads.update(repeating: 0)
-            peersWithRoomByZone.update(repeating: 0)
-            for peer in peers {
-                peersWithRoomByZone[peer.zone] += 1
-            }
-            peersWithRoom = peers.count
-            swapCursor = 0
-            swapBudget = Self.maxSwapBudget
-            for slot in 0..<Slot.count {
-                let peer = choose(slot, rank)
-                assignments[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
-                addLoad(peer)
-            }
+            assignSlots(at: rank)
             if rank == 0 {
                 for peer in peers.indices {
                     ownedSlotCounts[Int(peers[peer].member)] = loads[peer]
                 }
             }
         }
+
         table = ContiguousArray(unsafeUninitializedCapacity: assignments.count) { table, count in
             for position in 0..<assignments.count {
-                table.initializeElement(at: position, to: peers[Int(assignments[position])].member)
+                let peer = Int(assignments[position])
+                table.initializeElement(at: position, to: peers[peer].member)
             }
             count = assignments.count
+        }
+    }
+
+    private mutating func assignSlots(at rank: Int) {
+        loads.update(repeating: 0)
+        peersWithRoomByZone.update(repeating: 0)
+        for peer in peers {
+            peersWithRoomByZone[peer.zone] += 1
+        }
+        peersWithRoom = peers.count
+        swapCursor = 0
+        swapBudget = Self.maxSwapBudget
+
+        for slot in 0..<Slot.count {
+            let peer = choose(slot, rank)
+            assignments[slot * ranks + rank] = UInt16(truncatingIfNeeded: peer)
+            addLoad(peer)
         }
     }
 
@@ -143,7 +165,10 @@ struct PlacementBuilder: ~Copyable {
         let start = slot * ranks
         for position in start..<start + rank {
             let replica = Int(assignments[position])
-            if replica == peer || (needsNewZone && peers[replica].zone == peers[peer].zone) {
+            if replica == peer {
+                return false
+            }
+            if needsNewZone, peers[replica].zone == peers[peer].zone {
                 return false
             }
         }
@@ -163,6 +188,8 @@ struct PlacementBuilder: ~Copyable {
         if let peer = makeRoom(slot, rank) {
             return peer
         }
+
+        // No eligible peer has room, so exceed the load bound.
         for position in preferences.range(of: slot) {
             let peer = preferences.peer(at: position)
             if isEligible(peer, slot, rank) {
@@ -189,7 +216,11 @@ struct PlacementBuilder: ~Copyable {
         let start = slot * ranks
         for position in start..<start + rank {
             let replica = Int(assignments[position])
-            eligibleCount -= rank < zoneCount ? peersWithRoomByZone[peers[replica].zone] : (hasRoom(replica) ? 1 : 0)
+            if rank < zoneCount {
+                eligibleCount -= peersWithRoomByZone[peers[replica].zone]
+            } else if hasRoom(replica) {
+                eligibleCount -= 1
+            }
         }
         return eligibleCount > 0
     }
@@ -198,6 +229,7 @@ struct PlacementBuilder: ~Copyable {
     private func leastLoaded(_ slot: Int, _ rank: Int, where allowed: (Int) -> Bool) -> Int? {
         var best: Int?
         for peer in peers.indices where allowed(peer) {
+            // Compare the ratios of load to weight by cross-multiplying.
             if let other = best, loads[other] * peers[peer].weight <= loads[peer] * peers[other].weight {
                 continue
             }

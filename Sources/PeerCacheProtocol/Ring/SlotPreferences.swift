@@ -19,11 +19,12 @@ struct SlotPreferences: ~Copyable {
 
     /// The mean length of a list. If there are no more peers than this, every list contains every peer.
     static let depth = 16
+    private static let peerBits: UInt64 = 16
+    private static let peerMask: UInt64 = 0xFFFF
 
     /// - Parameter peers: The IDs and weights (1...1,000) of at most 65,536 peers. The lists refer to them by position.
     init(peers: [(id: PeerID, weight: Int)]) {
-        let weight = peers.reduce(0) { $0 + $1.weight }
-        let maxDistance = peers.count <= Self.depth ? UInt64.max : SlotVisits.unit * UInt64(Self.depth) / UInt64(max(weight, 1))
+        let maxDistance = Self.maxDistance(of: peers)
         // On average, each slot gets `depth` visits. Rounding can add one visit per peer, so allow two to be safe.
         let visitsMax = Slot.count * min(peers.count, Self.depth) + 2 * peers.count
         let unsorted = UnsafeMutableBufferPointer<UInt64>.allocate(capacity: visitsMax)
@@ -32,34 +33,26 @@ struct SlotPreferences: ~Copyable {
             unsorted.deallocate()
             slots.deallocate()
         }
+
+        // Generate the visits, and count those of each slot in the following element of `starts`.
         starts = .allocate(repeating: 0, count: Slot.count + 1)
         var count = 0
         for (index, peer) in peers.enumerated() {
             var walk = SlotVisits(id: peer.id, weight: peer.weight)
             while walk.count < Slot.count, walk.reached < maxDistance, count < visitsMax {
                 let visit = walk.next()
-                unsorted.initializeElement(at: count, to: visit.distance << 16 | UInt64(index))
+                let packed = (visit.distance << Self.peerBits) | UInt64(index)
+                unsorted.initializeElement(at: count, to: packed)
                 slots.initializeElement(at: count, to: UInt16(truncatingIfNeeded: visit.slot))
                 starts[visit.slot + 1] += 1
                 count += 1
             }
         }
-        for slot in 0..<Slot.count {
-            starts[slot + 1] += starts[slot]
-        }
+
         visits = .allocate(repeating: 0, count: count)
-        // Group the visits by slot with a counting sort. The sort shifts `starts` by one slot, so shift it back. Then sort each list.
-        for visit in 0..<count {
-            let slot = Int(slots[visit])
-            visits[starts[slot]] = unsorted[visit]
-            starts[slot] += 1
-        }
-        for slot in stride(from: Slot.count, to: 0, by: -1) {
-            starts[slot] = starts[slot - 1]
-        }
-        starts[0] = 0
+        groupBySlot(unsorted, slots: slots)
         for slot in 0..<Slot.count {
-            sort(starts[slot], starts[slot + 1])
+            sortByDistance(from: starts[slot], to: starts[slot + 1])
         }
     }
 
@@ -68,7 +61,34 @@ struct SlotPreferences: ~Copyable {
         starts.deallocate()
     }
 
-    private func sort(_ start: Int, _ end: Int) {
+    /// Returns the distance at which the peers stop visiting slots, because the lists then have `depth` peers on average.
+    private static func maxDistance(of peers: [(id: PeerID, weight: Int)]) -> UInt64 {
+        guard peers.count > depth else { return .max }
+        let totalWeight = peers.reduce(0) { sum, peer in sum + peer.weight }
+        return SlotVisits.unit * UInt64(depth) / UInt64(max(totalWeight, 1))
+    }
+
+    /// Fills `visits` with a counting sort, and turns the counts in `starts` into indices.
+    /// - Parameter slots: The slot of each visit in `unsorted`.
+    private func groupBySlot(_ unsorted: UnsafeMutableBufferPointer<UInt64>, slots: UnsafeMutableBufferPointer<UInt16>) {
+        for slot in 0..<Slot.count {
+            starts[slot + 1] += starts[slot]
+        }
+        for visit in 0..<visits.count {
+            let slot = Int(slots[visit])
+            visits[starts[slot]] = unsorted[visit]
+            starts[slot] += 1
+        }
+
+        // Each start has now advanced to the start of the next slot, so shift them back.
+        for slot in stride(from: Slot.count, to: 0, by: -1) {
+            starts[slot] = starts[slot - 1]
+        }
+        starts[0] = 0
+    }
+
+    /// Sorts one slot's visits. The lists are short, so this is an insertion sort.
+    private func sortByDistance(from start: Int, to end: Int) {
         var position = start + 1
         while position < end {
             let visit = visits[position]
@@ -88,6 +108,6 @@ struct SlotPreferences: ~Copyable {
     }
 
     func peer(at position: Int) -> Int {
-        Int(truncatingIfNeeded: visits[position] & 0xFFFF)
+        Int(truncatingIfNeeded: visits[position] & Self.peerMask)
     }
 }
