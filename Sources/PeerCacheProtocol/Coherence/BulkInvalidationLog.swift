@@ -5,15 +5,27 @@ package import PeerCacheStore
 ///
 /// The owner sends no numbered invalidations for these events, because readers normally learn of them directly, from the caller or from a
 /// new placement. A reader can miss that news, though, for example if only its link to the caller is cut. The owner therefore repeats the
-/// events in its ``NearConfirmation``. Each event has a *position*, and a reader asks for the events after the last one that it has applied.
+/// events in its ``NearConfirmation``. Each event has a *position*, and a reader asks for the events after the last one that it applied.
 package struct BulkInvalidationLog: Sendable {
     /// The maximum number of tag removals in the log. When the log is full, it discards the older half.
     package static let tagsMax = 8192
 
+    /// The latest `removeAll` of a cache, which removed the values up to the clock reading `clock`.
+    private struct Clear {
+        var position: UInt64 = 0
+        var clock: UInt64 = 0
+    }
+
+    private struct TagRemoval {
+        let position: UInt64
+        let record: TagRemovalRecord
+    }
+
+    /// The events of one cache.
     private struct Cache {
         let name: [UInt8]
-        var clear: (position: UInt64, clock: UInt64) = (0, 0)
-        var tags: [(position: UInt64, record: TagRemovalRecord)] = []
+        var clear = Clear()
+        var tags: [TagRemoval] = []
         /// The position of the latest tag removal that has been discarded.
         var discardedThrough: UInt64 = 0
     }
@@ -45,7 +57,8 @@ package struct BulkInvalidationLog: Sendable {
     package mutating func recordClear(of cache: [UInt8], through clock: UInt64) {
         let index = index(of: cache)
         position += 1
-        caches[index].clear = (position, max(clock, caches[index].clear.clock))
+        let latestClock = max(clock, caches[index].clear.clock)
+        caches[index].clear = Clear(position: position, clock: latestClock)
     }
 
     package mutating func recordRemovals(_ records: [TagRemovalRecord], in cache: [UInt8]) {
@@ -56,7 +69,7 @@ package struct BulkInvalidationLog: Sendable {
             }
             position += 1
             tagCount += 1
-            caches[index].tags.append((position, record))
+            caches[index].tags.append(TagRemoval(position: position, record: record))
         }
     }
 
@@ -72,10 +85,12 @@ package struct BulkInvalidationLog: Sendable {
         var confirmation = NearConfirmation(number: number, position: position)
         guard start < position else { return confirmation }
         if latestLoss > start {
-            confirmation.lostSlots = SlotSet(Slot.all.lazy.filter { lossPositions[$0.index] > start })
+            let lostSlots = Slot.all.lazy.filter { lossPositions[$0.index] > start }
+            confirmation.lostSlots = SlotSet(lostSlots)
         }
         for cache in caches {
-            let tags = cache.tags.reversed().prefix { $0.position > start }.map(\.record)
+            let newestFirst = cache.tags.reversed()
+            let tags = newestFirst.prefix { $0.position > start }.map(\.record)
             let clearedThrough = cache.clear.position > start ? cache.clear.clock : 0
             let isIncomplete = cache.discardedThrough > start
             guard clearedThrough > 0 || !tags.isEmpty || isIncomplete else { continue }
@@ -84,6 +99,7 @@ package struct BulkInvalidationLog: Sendable {
         return confirmation
     }
 
+    /// Returns the position of a cache in `caches`, adding the cache if it is new.
     private mutating func index(of name: [UInt8]) -> Int {
         if let index = caches.firstIndex(where: { $0.name == name }) {
             return index

@@ -4,7 +4,11 @@ package import PeerCacheStore
 /// A bounded record of a caller's writes that may not be replicated yet. If an owner dies before replicating a write, the caller asks the
 /// new owner to remove older values of the key. A crash can therefore lose a value, but cannot bring back an older one.
 package struct CallerJournal: Sendable {
+    /// One acknowledged write.
     package struct Entry: Sendable, Hashable {
+        /// An estimate of the memory that an entry needs in addition to its key's bytes.
+        private static let overheadBytes = 64
+
         package var cache: CacheIndex
         package var key: [UInt8]
         package var stamp: Stamp
@@ -16,7 +20,7 @@ package struct CallerJournal: Sendable {
         }
 
         /// The number of bytes that the entry counts against the journal's limit.
-        var cost: Int { key.count + 64 }
+        var cost: Int { key.count + Self.overheadBytes }
     }
 
     private var byOwner: [PeerID: [Entry]] = [:]
@@ -77,13 +81,21 @@ package struct CallerJournal: Sendable {
     package mutating func takeEntriesToReplay(holdsLease: Bool, generation: UInt64, isPresent: (PeerID) -> Bool) -> [Entry] {
         let hasLapsed = !holdsLease || generation != leaseGeneration
         leaseGeneration = generation
-        return owners(after: nil).filter { hasLapsed || !isPresent($0) }.flatMap { take(of: $0) ?? [] }
+
+        var entries: [Entry] = []
+        for owner in owners(after: nil) where hasLapsed || !isPresent(owner) {
+            entries += take(of: owner) ?? []
+        }
+        return entries
     }
 
+    /// Removes and returns the entries of one owner, or returns `nil` if it has none.
     package mutating func take(of owner: PeerID) -> [Entry]? {
         guard let entries = byOwner.removeValue(forKey: owner) else { return nil }
         count -= entries.count
-        cost -= entries.reduce(0) { $0 + $1.cost }
+        for entry in entries {
+            cost -= entry.cost
+        }
         return entries
     }
 }

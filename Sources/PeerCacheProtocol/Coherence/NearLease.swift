@@ -10,14 +10,20 @@ package struct NearLease: Sendable {
     private static let creditPerRead: UInt64 = 1_000
     /// Renewals stop at most this long after the last read.
     package static let creditMax: UInt64 = 10_000
+    /// A renewal is full once its keys take 64 KiB.
     private static let keyBytesMax = 64 << 10
 
     /// The time at which the latest confirmed renewal was sent, or 0 if none has been confirmed.
     package private(set) var confirmedAt: UInt64 = 0
+    /// The position in the owner's ``BulkInvalidationLog`` up to which this reader has applied the events.
     private var position: UInt64 = 0
+    /// The time at which renewals stop, unless there are more reads.
     private var activeUntil: UInt64 = 0
+    /// The time at which the latest renewal was sent.
     private var sentAt: UInt64?
     private var isWaiting = false
+
+    // The reads to report in the next renewal.
     private var reads: [NearRenewal.Reads] = []
     private var readCount = 0
     private var keyBytes = 0
@@ -29,8 +35,10 @@ package struct NearLease: Sendable {
     /// Records a read for the next renewal. If that renewal is full, the read is not reported. A hot key is read again soon anyway.
     /// - Parameter clock: The clock reading in the stamp of the near-cache entry.
     package mutating func recordRead(of key: UnsafeRawBufferPointer, in cache: [UInt8], clock: UInt64, now: UInt64) {
-        activeUntil = min(max(activeUntil, now) + Self.creditPerRead, now + Self.creditMax)
+        let extended = max(activeUntil, now) + Self.creditPerRead
+        activeUntil = min(extended, now + Self.creditMax)
         guard !isFull else { return }
+
         let index = reads.firstIndex { $0.cache == cache } ?? reads.count
         if index == reads.count {
             reads.append(NearRenewal.Reads(cache: cache))
@@ -44,15 +52,19 @@ package struct NearLease: Sendable {
     /// Returns a request if one is due. The caller must send it, and report the result with ``finish(_:)``.
     /// - Parameter interval: The time between two renewals.
     package mutating func beginRenewal(now: UInt64, interval: UInt64) -> NearRenewal? {
-        guard !isWaiting, now < activeUntil, isFull || sentAt.map({ now >= $0 + interval }) ?? true else { return nil }
-        defer {
-            isWaiting = true
-            sentAt = now
-            reads = []
-            readCount = 0
-            keyBytes = 0
+        guard !isWaiting, now < activeUntil else { return nil }
+        // A full renewal is sent early.
+        if !isFull, let sentAt, now < sentAt + interval {
+            return nil
         }
-        return NearRenewal(position: position, reads: reads)
+
+        let renewal = NearRenewal(position: position, reads: reads)
+        isWaiting = true
+        sentAt = now
+        reads = []
+        readCount = 0
+        keyBytes = 0
+        return renewal
     }
 
     package enum Outcome: Sendable {

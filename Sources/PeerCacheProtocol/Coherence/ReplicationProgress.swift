@@ -7,11 +7,15 @@ package struct ReplicationProgress: Sendable {
     package private(set) var replicatedThrough: UInt64 = 0
     /// The clock reading at which the running round began, or `nil` if no round is running.
     private var round: UInt64?
-    /// The number of unfinished writes, and the slots sent to each replica. Both are double-buffered: new writes go into the buffer at
-    /// `bufferIndex`, while the running round checks the other buffer.
+    // `writers` and `sent` are double-buffered. New writes go into one buffer, while the running round checks the other.
+    /// The number of unfinished writes.
     private var writers = [0, 0]
+    /// For each replica, the slots of the writes that were sent to it.
     private var sent: [[PeerID: SlotSet]] = [[:], [:]]
+    /// The buffer that receives new writes.
     private var bufferIndex = 0
+    /// The buffer that the running round checks.
+    private var roundBufferIndex: Int { 1 - bufferIndex }
     /// Whether the last round failed. If so, another round is needed even if there are no new writes.
     private var didLastRoundFail = false
     /// Whether a replica has failed to confirm the writes of the running round.
@@ -41,9 +45,12 @@ package struct ReplicationProgress: Sendable {
     /// Begins a round, unless one is running or there is nothing to confirm.
     /// - Parameter clock: A clock reading taken just before this call, so that all later writes get higher stamps.
     package mutating func beginRound(clock: UInt64) {
-        guard round == nil, writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty || didLastRoundFail else { return }
+        guard round == nil else { return }
+        let hasNewWrites = writers[bufferIndex] > 0 || !sent[bufferIndex].isEmpty
+        guard hasNewWrites || didLastRoundFail else { return }
+
         round = clock
-        bufferIndex = 1 - bufferIndex
+        bufferIndex = roundBufferIndex  // This swaps the buffers.
     }
 
     /// Resets the progress when earlier clock readings have become invalid.
@@ -54,20 +61,24 @@ package struct ReplicationProgress: Sendable {
 
     /// The replicas and slots to confirm in this round. `nil` if no round is running, or if the round still has unsent writes.
     package var sentInRound: [(replica: PeerID, slots: SlotSet)]? {
-        guard round != nil, writers[1 - bufferIndex] == 0 else { return nil }
-        return sent[1 - bufferIndex].sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+        guard round != nil, writers[roundBufferIndex] == 0 else { return nil }
+        let inReplicaOrder = sent[roundBufferIndex].sorted { $0.key < $1.key }
+        return inReplicaOrder.map { (replica: $0.key, slots: $0.value) }
     }
 
     /// Returns the slots whose writes may still be in flight to a replica.
     package func slots(sentTo replica: PeerID) -> SlotSet {
-        (sent[0][replica] ?? SlotSet()).union(sent[1][replica] ?? SlotSet())
+        let recent = sent[bufferIndex][replica] ?? SlotSet()
+        let inRound = sent[roundBufferIndex][replica] ?? SlotSet()
+        return recent.union(inRound)
     }
 
     /// Records the result of checking one of the replicas in ``sentInRound``.
     /// - Parameter connectionCount: The number of open connections to the replica.
     /// - Returns: The slots whose writes the replica may have missed, or `nil` if there are none.
     package mutating func recordCheck(of replica: PeerID, isAnswered: Bool, connectionCount: Int) -> SlotSet? {
-        guard !isAnswered || connectionCount > 1, let slots = sent[1 - bufferIndex][replica] else { return nil }
+        let isConfirmed = isAnswered && connectionCount <= 1
+        guard !isConfirmed, let slots = sent[roundBufferIndex][replica] else { return nil }
         isRoundIncomplete = true
         guard isAnswered else { return slots }
         // Some writes may be stuck on an older connection, and a response on another connection does not confirm them. Keep tracking their
@@ -85,6 +96,6 @@ package struct ReplicationProgress: Sendable {
         }
         isRoundIncomplete = false
         round = nil
-        sent[1 - bufferIndex] = [:]
+        sent[roundBufferIndex] = [:]
     }
 }

@@ -14,9 +14,13 @@ package struct SharerDirectory: Sendable {
         var clock: UInt64 = 0
         /// The time at which the last near-cache entry expires, in milliseconds.
         var expiresAt: UInt64 = 0
+
+        func isFree(at now: UInt64) -> Bool {
+            sharers == 0 || expiresAt <= now
+        }
     }
 
-    private static let ways = 4
+    private static let entriesPerSet = 4
     package static let entryBytes = MemoryLayout<Entry>.stride
 
     /// An entry that the directory no longer tracks, so its sharers must be sent an invalidation.
@@ -31,14 +35,15 @@ package struct SharerDirectory: Sendable {
 
     /// - Parameter bytesMax: The memory limit. The number of sets is rounded down to a power of two, and is at least one.
     package init(bytesMax: Int) {
+        let setsMax = bytesMax / (Self.entriesPerSet * Self.entryBytes)
         var count = 1
-        while count * 2 <= bytesMax / (Self.ways * Self.entryBytes) {
+        while count * 2 <= setsMax {
             count *= 2
         }
         setCount = count
     }
 
-    package var capacity: Int { setCount * Self.ways }
+    package var capacity: Int { setCount * Self.entriesPerSet }
 
     /// Records that a key's value is being sent to `sharers`, in O(1). If another entry had to be evicted, returns that entry.
     /// - Parameters:
@@ -48,53 +53,45 @@ package struct SharerDirectory: Sendable {
         if entries.isEmpty {
             entries = Array(repeating: Entry(), count: capacity)
         }
-        let first = setStart(of: hash)
-        var victim = first
-        for index in first..<first + Self.ways {
-            if entries[index].sharers != 0, entries[index].hash == hash {
-                entries[index].sharers |= sharers
-                entries[index].clock = max(entries[index].clock, clock)
-                entries[index].expiresAt = max(entries[index].expiresAt, until)
-                return nil
-            }
-            if isFree(index, now) || (!isFree(victim, now) && entries[index].expiresAt < entries[victim].expiresAt) {
-                victim = index
-            }
+        if let index = index(of: hash) {
+            entries[index].sharers |= sharers
+            entries[index].clock = max(entries[index].clock, clock)
+            entries[index].expiresAt = max(entries[index].expiresAt, until)
+            return nil
         }
+
+        let victim = victimIndex(for: hash, now: now)
         let old = entries[victim]
-        let isFree = isFree(victim, now)
         entries[victim] = Entry(hash: hash, sharers: sharers, clock: clock, expiresAt: until)
-        return isFree ? nil : EvictedEntry(hash: old.hash, sharers: old.sharers)
+        guard !old.isFree(at: now) else { return nil }
+        return EvictedEntry(hash: old.hash, sharers: old.sharers)
     }
 
     /// Postpones the expiry of a key's entry, so that a full set evicts other entries first.
     package mutating func extend(_ hash: UInt64, until: UInt64) {
         guard !entries.isEmpty else { return }
-        let first = setStart(of: hash)
-        for index in first..<first + Self.ways where entries[index].hash == hash {
+        for index in setIndices(for: hash) where entries[index].hash == hash {
             entries[index].expiresAt = max(entries[index].expiresAt, until)
         }
     }
 
     /// Returns the sharers to notify of a change, in O(1). Removes the key's entry, unless a sharer already has the new value.
     package mutating func sharersToInvalidate(_ hash: UInt64, clock: UInt64, now: UInt64) -> UInt64 {
-        guard !entries.isEmpty else { return 0 }
-        let first = setStart(of: hash)
-        for index in first..<first + Self.ways where entries[index].sharers != 0 && entries[index].hash == hash {
-            let sharers = isFree(index, now) ? 0 : entries[index].sharers
-            if entries[index].clock < clock {
-                entries[index].sharers = 0
-            }
-            return sharers
+        guard !entries.isEmpty, let index = index(of: hash) else { return 0 }
+        let entry = entries[index]
+        if entry.clock < clock {
+            entries[index].sharers = 0
         }
-        return 0
+        return entry.isFree(at: now) ? 0 : entry.sharers
     }
 
     /// Removes and returns the entries for all keys in `slots`, in O(capacity).
     package mutating func removeEntries(in slots: SlotSet, now: UInt64) -> [EvictedEntry] {
         var removed: [EvictedEntry] = []
-        for index in entries.indices where !isFree(index, now) && slots.contains(Slot(hash: entries[index].hash)) {
-            removed.append(EvictedEntry(hash: entries[index].hash, sharers: entries[index].sharers))
+        for index in entries.indices {
+            let entry = entries[index]
+            guard !entry.isFree(at: now), slots.contains(Slot(hash: entry.hash)) else { continue }
+            removed.append(EvictedEntry(hash: entry.hash, sharers: entry.sharers))
             entries[index].sharers = 0
         }
         return removed
@@ -105,11 +102,32 @@ package struct SharerDirectory: Sendable {
         entries = []
     }
 
-    private func isFree(_ index: Int, _ now: UInt64) -> Bool {
-        entries[index].sharers == 0 || entries[index].expiresAt <= now
+    /// Returns the position of a key's entry, which may have expired.
+    private func index(of hash: UInt64) -> Int? {
+        for index in setIndices(for: hash) where entries[index].sharers != 0 && entries[index].hash == hash {
+            return index
+        }
+        return nil
     }
 
-    private func setStart(of hash: UInt64) -> Int {
-        Int(truncatingIfNeeded: hash & UInt64(setCount - 1)) * Self.ways
+    /// Returns the position for a new entry. This is a free entry of the key's set if there is one, or else the one that expires first.
+    private func victimIndex(for hash: UInt64, now: UInt64) -> Int {
+        let indices = setIndices(for: hash)
+        var victim = indices.lowerBound
+        for index in indices {
+            if entries[index].isFree(at: now) {
+                victim = index
+            } else if !entries[victim].isFree(at: now), entries[index].expiresAt < entries[victim].expiresAt {
+                victim = index
+            }
+        }
+        return victim
+    }
+
+    /// Returns the positions of the set to which a key maps.
+    private func setIndices(for hash: UInt64) -> Range<Int> {
+        let set = Int(truncatingIfNeeded: hash & UInt64(setCount - 1))
+        let start = set * Self.entriesPerSet
+        return start..<start + Self.entriesPerSet
     }
 }

@@ -1,5 +1,6 @@
 package import PeerCacheCore
 
+/// The inputs, effects and results that the machine exchanges with its driver.
 extension EverywhereMachine {
     /// This instance's view of the cluster's members.
     package struct Members: Sendable {

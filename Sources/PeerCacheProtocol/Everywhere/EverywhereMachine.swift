@@ -11,38 +11,7 @@ package import PeerCacheCore
 /// relayed, but readers do not see it. The instance runs a *local load* for its own readers instead, and only then acknowledges the value's
 /// stamp. The result of a local load is not relayed, because the two application versions would then keep reloading forever.
 package struct EverywhereMachine: Sendable {
-    private struct Load {
-        let number: UInt64
-        let start: Int64
-        /// Whether this is a scheduled refresh. A reload, which a caller requests, does not wait for a refresh to finish.
-        let isRefresh: Bool
-        /// If this is a local load, the stamp of the incomplete value that its result replaces.
-        let replaces: Stamp?
-    }
-
-    private struct MemberState {
-        /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
-        var knownStamp: Stamp?
-        var hasRequestInFlight = false
-        var isUnregistered = false
-        var isIncompatible = false
-        /// The number of consecutive requests without a response.
-        var failureCount = 0
-        /// The earliest time for a retry, and the time of the next periodic poll, in monotonic nanoseconds.
-        var retryAt = Int64.min
-        var pollAt = Int64.min
-
-        var isExcluded: Bool { isUnregistered || isIncompatible }
-
-        /// Clears the exclusion and the backoff, so that the member is contacted again.
-        mutating func readmit() {
-            isUnregistered = false
-            isIncompatible = false
-            failureCount = 0
-            retryAt = .min
-        }
-    }
-
+    /// The interval at which an instance compares its stamp with the leader's.
     static let pollNanoseconds: Int64 = 5_000_000_000
     /// The initial retry delay. It doubles with each failure, because each attempt may transfer a large value.
     static let retryNanoseconds: Int64 = 100_000_000
@@ -51,7 +20,9 @@ package struct EverywhereMachine: Sendable {
     static let reloadRetryDoublingsMax = 2
     /// If an instance has no value, it asks the other members for this long before it runs the loader.
     static let searchNanoseconds: Int64 = 3_000_000_000
+    /// The time after which a load counts as failed.
     package static let loadNanoseconds: Int64 = 60_000_000_000
+    /// The pause after a failed load.
     static let loadPauseNanoseconds: Int64 = 2_000_000_000
     /// The longest time that a new reload waits for the previous reload to finish. All reloads that arrive meanwhile share one load.
     static let reloadDelayNanoseconds: Int64 = 1_000_000_000
@@ -59,6 +30,7 @@ package struct EverywhereMachine: Sendable {
     static let runningMax = 8
     /// The leader's loader may fail, so the other members load too. Each waits this much longer than the previous member in the ranking.
     static let leaderFallbackNanoseconds: Int64 = 10_000_000_000
+    private static let nanosecondsPerMillisecond: Int64 = 1_000_000
 
     private let seed: UInt64
     private let refreshMilliseconds: UInt64
@@ -69,22 +41,25 @@ package struct EverywhereMachine: Sendable {
     /// The highest stamp that this instance may acknowledge. Its readers see a complete value that is at least as new as this stamp.
     private var completeStamp = Stamp.zero
     private var members: Members?
-    /// The electable members, sorted by the hashes of their IDs. `ranked` omits the members that are unregistered or incompatible.
+    /// The electable members, sorted by the hashes of their IDs.
     private var electableByHash: [PeerID] = []
+    /// The members of `electableByHash` that are neither unregistered nor incompatible.
     private var ranked: [PeerID] = []
     private var others: [PeerID: MemberState] = [:]  // Always accessed in the order of `members`.
     private var searchDeadline: Int64?
-    /// Loads are numbered in the order in which they start. `lastLoadedStamp` is the stamp of the load `lastSuccessfulLoad`.
+    /// Loads are numbered in the order in which they start.
     private var lastStartedLoad: UInt64 = 0
     private var lastSuccessfulLoad: UInt64 = 0
+    /// The stamp of the load `lastSuccessfulLoad`.
     private var lastLoadedStamp = Stamp.zero
     /// The running loads, in ascending order of their numbers.
     private var loads: [Load] = []
     /// After a load fails, no new load starts before this time unless a caller requests a reload.
     private var loadRetryAt = Int64.min
-    /// `waitingReloads` counts the callers of ``reload()`` that are still waiting. `awaitedLoad` is the load that they wait for.
-    private var awaitedLoad: UInt64 = 0
+    /// The number of callers of ``reload()`` that are still waiting.
     private var waitingReloads = 0
+    /// The load that those callers wait for.
+    private var awaitedLoad: UInt64 = 0
 
     /// - Parameter refreshMilliseconds: The age at which the value is refreshed.
     package init(name: String, refreshMilliseconds: UInt64) {
@@ -100,18 +75,21 @@ package struct EverywhereMachine: Sendable {
         let new = members()
         var updated: [PeerID: MemberState] = [:]
         for id in new.others {
-            updated[id] = others[id] ?? MemberState()
+            var state = others[id] ?? MemberState()
             // Poll now. A member may have missed a value when a peer died or rejoined. A newly deployed member may have a newer value.
-            updated[id]?.pollAt = .min
-            updated[id]?.readmit()
+            state.pollAt = .min
+            state.readmit()
+            updated[id] = state
         }
         others = updated
         self.members = new
-        electableByHash = new.electable.map { ($0, rank($0)) }.sorted { $0.1 < $1.1 }.map(\.0)
+
+        let hashed = new.electable.map { (id: $0, hash: rankingHash(of: $0)) }
+        electableByHash = hashed.sorted { $0.hash < $1.hash }.map(\.id)
         updateRanking()
     }
 
-    private func rank(_ id: PeerID) -> UInt64 {
+    private func rankingHash(of id: PeerID) -> UInt64 {
         withUnsafeBytes(of: (id.high.littleEndian, id.low.littleEndian)) { publicHash($0, seed: seed) }
     }
 
@@ -124,78 +102,114 @@ package struct EverywhereMachine: Sendable {
 
     /// The membership digest to send with a comparison. A matching digest tells the receiver that this instance's readers see the latest
     /// value. If they do not see that value yet, the digest is inverted so that it cannot match.
-    package var digest: UInt64 { members.map { completeStamp < latestStamp ? ~$0.digest : $0.digest } ?? 0 }
+    package var digest: UInt64 {
+        guard let members else { return 0 }
+        return completeStamp < latestStamp ? ~members.digest : members.digest
+    }
 
     // MARK: Steps
 
     /// Returns the effects that are due. Call this periodically, and after every change of state.
     package mutating func step(now: Instant) -> [Effect] {
         guard let members else { return [] }
-        let leader = leader
-        let isLeader = leader == members.me
-        let nanoseconds = now.nanoseconds
-        // If this instance cannot reach the leader, it polls the first reachable member in the ranking. Others may still reach the leader.
-        let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
-        var effects: [Effect] = []
         if searchDeadline == nil {
-            searchDeadline = nanoseconds &+ Self.searchNanoseconds
+            searchDeadline = now.nanoseconds &+ Self.searchNanoseconds
         }
-        // An instance without a value asks one member at a time, because every member that it asks would send the whole value.
-        var canSend = latestStamp > .zero || !members.others.contains { others[$0]?.hasRequestInFlight == true }
-        // The instance that loaded the value compares with all members, even if it is not the leader.
-        let notifiesAll = isLeader || waitingReloads > 0 || latestStamp == lastLoadedStamp
-        for id in members.others where canSend {
-            guard let other = others[id], !other.hasRequestInFlight, !other.isExcluded, nanoseconds >= other.retryAt else { continue }
-            let shouldNotify = (notifiesAll || latestStamp == .zero) && other.knownStamp.map { $0 < latestStamp } ?? true
-            guard shouldNotify || (id == leader || id == fallbackLeader) && nanoseconds >= other.pollAt else { continue }
-            others[id]?.hasRequestInFlight = true
-            effects.append(.compare(id))
-            canSend = latestStamp > .zero
-        }
-        while let oldest = loads.first, nanoseconds &- oldest.start >= Self.loadNanoseconds {
-            loads.removeFirst()
-            loadRetryAt = nanoseconds &+ Self.loadPauseNanoseconds
-            effects.append(.timeOut(number: oldest.number))
-        }
-        if let load = nextLoad(now) {
-            lastStartedLoad = load.number
-            loads.append(load)
+
+        var effects: [Effect] = []
+        startComparisons(with: members, now: now.nanoseconds, &effects)
+        timeOutLoads(now: now.nanoseconds, &effects)
+        if let kind = nextLoadKind(now) {
+            lastStartedLoad += 1
+            loads.append(Load(number: lastStartedLoad, start: now.nanoseconds, kind: kind))
             effects.append(.load(number: lastStartedLoad))
         }
         return effects
     }
 
+    private var hasValue: Bool { latestStamp > .zero }
+
+    private mutating func startComparisons(with members: Members, now: Int64, _ effects: inout [Effect]) {
+        // An instance without a value asks one member at a time, because every member that it asks would send the whole value.
+        if !hasValue, members.others.contains(where: { others[$0]?.hasRequestInFlight == true }) {
+            return
+        }
+
+        let isLeader = leader == members.me
+        // If this instance cannot reach the leader, it polls the first reachable member in the ranking. Others may still reach the leader.
+        let fallbackLeader = isLeader ? nil : ranked.first { others[$0]?.failureCount == 0 }
+        // The instance that loaded the value compares with all members, even if it is not the leader.
+        let notifiesAll = isLeader || hasWaitingReloads || latestStamp == lastLoadedStamp
+        let contactsAll = notifiesAll || !hasValue
+
+        for id in members.others {
+            guard let other = others[id], !other.isExcluded else { continue }
+            guard !other.hasRequestInFlight, now >= other.retryAt else { continue }
+
+            let shouldNotify = contactsAll && !other.hasReached(latestStamp)
+            let isPolled = id == leader || id == fallbackLeader
+            let shouldPoll = isPolled && now >= other.pollAt
+            guard shouldNotify || shouldPoll else { continue }
+
+            others[id]?.hasRequestInFlight = true
+            effects.append(.compare(id))
+            if !hasValue {
+                return
+            }
+        }
+    }
+
+    private mutating func timeOutLoads(now: Int64, _ effects: inout [Effect]) {
+        while let oldest = loads.first, now &- oldest.start >= Self.loadNanoseconds {
+            loads.removeFirst()
+            loadRetryAt = now &+ Self.loadPauseNanoseconds
+            effects.append(.timeOut(number: oldest.number))
+        }
+    }
+
     /// Returns the load to start now, if any. Reloads and local loads start even while a refresh is running, because the refresh may hang.
-    private func nextLoad(_ now: Instant) -> Load? {
-        let time = now.nanoseconds
-        guard loads.count < Self.runningMax, loads.allSatisfy({ $0.isRefresh || time &- $0.start >= Self.reloadDelayNanoseconds }) else {
-            return nil
+    private func nextLoadKind(_ now: Instant) -> Load.Kind? {
+        let hasRecentLoad = loads.contains { load in
+            load.kind != .refresh && now.nanoseconds &- load.start < Self.reloadDelayNanoseconds
         }
+        guard loads.count < Self.runningMax, !hasRecentLoad else { return nil }
         if awaitedLoad > lastStartedLoad {
-            return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: nil)
+            return .reload
         }
-        guard time >= loadRetryAt else { return nil }
+
+        guard now.nanoseconds >= loadRetryAt else { return nil }
         if loads.isEmpty, isDue(now) {
-            return Load(number: lastStartedLoad + 1, start: time, isRefresh: true, replaces: nil)
+            return .refresh
         }
-        guard completeStamp < latestStamp, !loads.contains(where: { $0.replaces == latestStamp }) else { return nil }
-        return Load(number: lastStartedLoad + 1, start: time, isRefresh: false, replaces: latestStamp)
+
+        let localLoad = Load.Kind.local(replacing: latestStamp)
+        guard completeStamp < latestStamp, !loads.contains(where: { $0.kind == localLoad }) else { return nil }
+        return localLoad
     }
 
     /// Whether this instance should load now. The leader loads first, and the others follow one at a time if no new value appears.
     private func isDue(_ now: Instant) -> Bool {
         guard let me = members?.me, let position = ranked.firstIndex(of: me) else { return false }
         let fallbackDelay = Int64(position) * Self.leaderFallbackNanoseconds
-        let dueAt = latestStamp.milliseconds + refreshMilliseconds
-        guard latestStamp == .zero else {
-            return dueAt + UInt64(fallbackDelay / 1_000_000) <= now.clusterMilliseconds
+        if hasValue {
+            let leaderDueAt = latestStamp.milliseconds + refreshMilliseconds
+            let dueAt = leaderDueAt + UInt64(fallbackDelay / Self.nanosecondsPerMillisecond)
+            return dueAt <= now.clusterMilliseconds
         }
-        return position == 0 ? hasSearched(now.nanoseconds) : now.nanoseconds &- fallbackDelay >= searchDeadline ?? .max
+
+        if position == 0, hasAskedAllMembers {
+            return true
+        }
+        let deadline = searchDeadline ?? .max
+        return now.nanoseconds &- fallbackDelay >= deadline
     }
 
-    private func hasSearched(_ now: Int64) -> Bool {
-        now >= searchDeadline ?? .max
-            || members?.others.allSatisfy { others[$0]?.knownStamp != nil || others[$0]?.isExcluded == true } == true
+    private var hasAskedAllMembers: Bool {
+        guard let members else { return false }
+        return members.others.allSatisfy { id in
+            guard let other = others[id] else { return false }
+            return other.knownStamp != nil || other.isExcluded
+        }
     }
 
     /// Accepts a value if it is newer than the current value, and returns whether it was accepted.
@@ -256,6 +270,7 @@ package struct EverywhereMachine: Sendable {
         return .same(isAcknowledged: digestsMatch && completeStamp == latestStamp)
     }
 
+    /// Handles the response to an ``Effect/compare(_:)``.
     package mutating func answered(by id: PeerID, _ response: Response, now: Instant) {
         guard var other = others[id] else { return }
         other.hasRequestInFlight = false
@@ -280,9 +295,10 @@ package struct EverywhereMachine: Sendable {
             other.retryAt = retryAt
             other.pollAt = .min
         case .none:
-            let doublings = min(other.failureCount, hasWaitingReloads ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax)
-            other.retryAt = now.nanoseconds &+ Self.retryNanoseconds << Int64(doublings)
-            other.failureCount = other.failureCount + 1
+            let doublingsMax = hasWaitingReloads ? Self.reloadRetryDoublingsMax : Self.retryDoublingsMax
+            let doublings = min(other.failureCount, doublingsMax)
+            other.retryAt = now.nanoseconds &+ (Self.retryNanoseconds << doublings)
+            other.failureCount += 1
             other.pollAt = .min
         }
         others[id] = other
@@ -303,16 +319,20 @@ package struct EverywhereMachine: Sendable {
             return .failed
         }
         loadRetryAt = .min
-        guard let replaced = load.replaces else {
+
+        switch load.kind {
+        case .refresh, .reload:
+            // The loads that started earlier are no longer needed.
             loads.removeFirst(index)
             lastSuccessfulLoad = number
             lastLoadedStamp = stamp
             return .shared
+        case .local(let replaced):
+            guard replaced > completeStamp, stamp > visibleStamp else { return .obsolete }
+            visibleStamp = stamp
+            completeStamp = replaced
+            return .local
         }
-        guard replaced > completeStamp, stamp > visibleStamp else { return .obsolete }
-        visibleStamp = stamp
-        completeStamp = replaced
-        return .local
     }
 
     /// Requests a load that starts after this call. Call ``endReload()`` when ``isEverywhere(_:)`` is true or the caller stops waiting.
@@ -342,7 +362,8 @@ package struct EverywhereMachine: Sendable {
         if lastSuccessfulLoad >= number {
             return true
         }
-        return number > lastStartedLoad || loads.contains { $0.number == number } ? nil : false
+        let isUnfinished = number > lastStartedLoad || loads.contains { $0.number == number }
+        return isUnfinished ? nil : false
     }
 
     /// Whether all instances have the load's result or a newer value. Instances with another type do not count (see ``hasIncompatible``).
@@ -350,8 +371,8 @@ package struct EverywhereMachine: Sendable {
     /// This includes instances that joined during the load. Suppose that member A gave an older value to a new instance B. Member A
     /// acknowledges the new value only if it sees the same members as this instance. This instance then knows B, and waits for B too.
     package func isEverywhere(_ number: UInt64) -> Bool {
-        lastSuccessfulLoad >= number && completeStamp >= lastLoadedStamp
-            && others.values.allSatisfy { $0.isExcluded || $0.knownStamp.map { $0 >= lastLoadedStamp } ?? false }
+        guard lastSuccessfulLoad >= number, completeStamp >= lastLoadedStamp else { return false }
+        return others.values.allSatisfy { $0.isExcluded || $0.hasReached(lastLoadedStamp) }
     }
 
     package var hasIncompatible: Bool { others.values.contains(where: \.isIncompatible) }

@@ -23,12 +23,20 @@ package struct LoadBackoff: Sendable {
     private var rotatedAt = Instant.zero
 
     package func isPaused(_ key: UInt64, at now: Instant) -> Bool {
-        (recent[key] ?? previous[key]).map { now < $0.end } ?? false
+        guard let pause = lastPause(of: key) else { return false }
+        return now < pause.end
+    }
+
+    private func lastPause(of key: UInt64) -> Pause? {
+        recent[key] ?? previous[key]
     }
 
     package mutating func failed(_ key: UInt64, at now: Instant) {
         guard recent.count < Self.countMax || recent[key] != nil else { return }
-        let length = (recent[key] ?? previous[key]).map { min($0.length * 2, Self.longest) } ?? Self.first
+        var length = Self.first
+        if let last = lastPause(of: key) {
+            length = min(last.length * 2, Self.longest)
+        }
         recent[key] = Pause(end: now + length, length: length)
     }
 

@@ -61,7 +61,11 @@ package struct LoadCoalescer: Sendable {
         case running(Duration)
     }
 
+    /// A running load and its waiters.
     private struct Load: Sendable {
+        /// The queue of loading waiters is never compacted while it is this short.
+        private static let queueSlack = 16
+
         let key: LoadKey
         let start: Instant
         var continuesWithoutWaiters = false
@@ -72,21 +76,31 @@ package struct LoadCoalescer: Sendable {
         var nextLoadingWaiter = 0
         var grants: Grants?
 
+        /// Whether no caller waits for the load or carries it out, so that it can be cancelled.
+        var isAbandoned: Bool {
+            let hasLeaseholders = grants?.leaseholders.isEmpty == false
+            return waiters.isEmpty && !hasLeaseholders && !continuesWithoutWaiters
+        }
+
         mutating func append(_ waiter: WaiterID, canLoad: Bool) {
             waiters.insert(waiter)
             guard canLoad else { return }
-            if loadingWaiters.count > 2 * waiters.count + 16 {
+            // Waiters that leave stay in the queue, so compact it when they make up more than half of it.
+            if loadingWaiters.count > 2 * waiters.count + Self.queueSlack {
                 loadingWaiters = loadingWaiters[nextLoadingWaiter...].filter(waiters.contains)
                 nextLoadingWaiter = 0
             }
             loadingWaiters.append(waiter)
         }
 
+        /// Removes and returns the longest-waiting waiter that has its own loader.
         mutating func takeLoadingWaiter() -> WaiterID? {
             while nextLoadingWaiter < loadingWaiters.count {
+                let candidate = loadingWaiters[nextLoadingWaiter]
                 nextLoadingWaiter += 1
-                if let waiter = waiters.remove(loadingWaiters[nextLoadingWaiter - 1]) {
-                    return waiter
+                let isStillWaiting = waiters.remove(candidate) != nil
+                if isStillWaiting {
+                    return candidate
                 }
             }
             return nil
@@ -105,6 +119,7 @@ package struct LoadCoalescer: Sendable {
     /// For each key, the lease of the load that new callers may join.
     private var joinableLeases: [LoadKey: Stamp] = [:]
     private var loads: [Stamp: Load] = [:]
+    /// For each waiter and leaseholder, the lease of its load.
     private var leases: [WaiterID: Stamp] = [:]
     private var backoff = LoadBackoff()
     private let timeout: Duration
@@ -139,108 +154,149 @@ package struct LoadCoalescer: Sendable {
 
     /// Returns the lease that is granted to this waiter, or `nil` if no load is waiting for its result.
     package func lease(of leaseholder: WaiterID) -> Stamp? {
-        leases[leaseholder].flatMap { loads[$0]?.grants?.leaseholders.contains(leaseholder) == true ? $0 : nil }
+        guard let lease = leases[leaseholder], let grants = loads[lease]?.grants else { return nil }
+        return grants.leaseholders.contains(leaseholder) ? lease : nil
     }
 
     /// - Complexity: O(1), except that `.tick` is O(loads) and resuming n waiters is O(n log n).
     package mutating func handle(_ input: Input, now: Instant, into effects: inout [Effect]) {
         switch input {
-        case .miss(let key, let waiter, let lease, let latestKnownStamp, let outlivesWaiters, let canLoad):
-            miss(key, waiter, lease, latestKnownStamp, canLoad: canLoad, now, &effects)
-            if outlivesWaiters, let running = leases[waiter] {
+        case .miss(let key, let waiter, let lease, let latestKnownStamp, let continuesWithoutWaiters, let canLoad):
+            miss(key, waiter: waiter, lease: lease, latestKnownStamp: latestKnownStamp, canLoad: canLoad, now: now, &effects)
+            if continuesWithoutWaiters, let running = leases[waiter] {
                 loads[running]?.continuesWithoutWaiters = true
             }
         case .refresh(let key, let lease, let latestKnownStamp):
-            switch progress(of: key, latestKnownStamp: latestKnownStamp, now: now) {
-            case .running:
-                if let running = joinableLeases[key] {
-                    loads[running]?.continuesWithoutWaiters = true
-                }
-            case .none where loads.count < loadsMax:
-                start(lease, Load(key: key, start: now, continuesWithoutWaiters: true, waiters: []), &effects)
-            case .none, .paused:
-                break
-            }
+            refresh(key, lease: lease, latestKnownStamp: latestKnownStamp, now: now, &effects)
         case .needsDataSource(let lease, let hasLoader):
-            // The load may have timed out in the meantime.
-            guard loads[lease] != nil else {
-                return effects.append(.noWaiterCanLoad(lease: lease))
-            }
-            loads[lease]?.grants = Grants(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
-            grantLease(lease, &effects)
+            beginGrants(lease, hasLoader: hasLoader, now: now, &effects)
         case .delivered(let leaseholder, let waiter):
-            guard let lease = lease(of: leaseholder) else { return }
-            for leaseholder in loads[lease]?.grants?.leaseholders ?? [] {
-                leases[leaseholder] = nil
-            }
-            loads[lease]?.grants = nil
-            // The delivered value must be stored even if there are no waiters.
-            loads[lease]?.continuesWithoutWaiters = true
-            if let waiter {
-                join(lease, waiter, canLoad: false)
-            }
+            delivered(by: leaseholder, waiter: waiter)
         case .finished(let lease, let hasFailed, let isDiscarded):
-            // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
-            guard let load = remove(lease) else { return }
-            // A refresh that stored nothing counts as a failure, so that the key backs off. Otherwise every read would refresh it again.
-            if !hasFailed, !(isDiscarded && load.waiters.isEmpty) {
-                backoff.succeeded(load.key.hash)
-            } else if load.continuesWithoutWaiters {
-                backoff.failed(load.key.hash, at: now)
-            }
-            effects.append(.resume(load.waiters.sorted(), lease: lease))
+            finish(lease, hasFailed: hasFailed, isDiscarded: isDiscarded, now: now, &effects)
         case .abandoned(let waiter):
-            guard let lease = leases.removeValue(forKey: waiter) else { return }
-            loads[lease]?.waiters.remove(waiter)
-            let wasLeaseholder = loads[lease]?.grants?.leaseholders.remove(waiter) != nil
-            guard let load = loads[lease], load.waiters.isEmpty, load.grants?.leaseholders.isEmpty ?? true, !load.continuesWithoutWaiters
-            else {
-                if wasLeaseholder {
-                    grantLease(lease, &effects)
-                }
-                return
-            }
-            _ = remove(lease)
-            effects.append(.cancelLoader(lease: lease))
+            abandon(waiter, &effects)
         case .tick:
-            backoff.tick(at: now)
-            // Sort the leases so that the order of the effects is deterministic.
-            for lease in loads.filter({ $0.value.grants != nil || $0.value.start + timeout <= now }).keys.sorted() {
-                grantSecondLease(lease, now, &effects)
-                guard let start = loads[lease]?.start, start + timeout <= now, let load = remove(lease) else { continue }
-                if load.continuesWithoutWaiters {
-                    backoff.failed(load.key.hash, at: now)
-                }
-                effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
-            }
+            tick(now: now, &effects)
         }
     }
 
+    // MARK: Inputs
+
     private mutating func miss(
         _ key: LoadKey,
-        _ waiter: WaiterID,
-        _ lease: Stamp,
-        _ latestKnownStamp: Stamp,
+        waiter: WaiterID,
+        lease: Stamp,
+        latestKnownStamp: Stamp,
         canLoad: Bool,
-        _ now: Instant,
+        now: Instant,
         _ effects: inout [Effect]
     ) {
-        if let running = joinableLeases[key], running > latestKnownStamp, let waiting = loads[running]?.waiters.count {
-            guard waiting < waitersMax else {
-                return effects.append(.reject(waiter))
+        if let running = joinableLeases[key], running > latestKnownStamp, let waiterCount = loads[running]?.waiters.count {
+            guard waiterCount < waitersMax else {
+                effects.append(.reject(waiter))
+                return
             }
             join(running, waiter, canLoad: canLoad)
             if canLoad {
-                grantSecondLease(running, now, &effects)
+                grantSecondLease(running, now: now, &effects)
             }
             return
         }
+
         guard loads.count < loadsMax else {
-            return effects.append(.reject(waiter))
+            effects.append(.reject(waiter))
+            return
         }
         start(lease, Load(key: key, start: now, waiters: []), &effects)
         join(lease, waiter, canLoad: canLoad)
     }
+
+    private mutating func refresh(_ key: LoadKey, lease: Stamp, latestKnownStamp: Stamp, now: Instant, _ effects: inout [Effect]) {
+        switch progress(of: key, latestKnownStamp: latestKnownStamp, now: now) {
+        case .running:
+            if let running = joinableLeases[key] {
+                loads[running]?.continuesWithoutWaiters = true
+            }
+        case .none where loads.count < loadsMax:
+            start(lease, Load(key: key, start: now, continuesWithoutWaiters: true, waiters: []), &effects)
+        case .none, .paused:
+            break
+        }
+    }
+
+    private mutating func beginGrants(_ lease: Stamp, hasLoader: Bool, now: Instant, _ effects: inout [Effect]) {
+        // The load may have timed out in the meantime.
+        guard loads[lease] != nil else {
+            effects.append(.noWaiterCanLoad(lease: lease))
+            return
+        }
+        loads[lease]?.grants = Grants(hasLoader: hasLoader, secondLeaseAt: now + timeout / 2)
+        grantLease(lease, &effects)
+    }
+
+    private mutating func delivered(by leaseholder: WaiterID, waiter: WaiterID?) {
+        guard let lease = lease(of: leaseholder) else { return }
+        for leaseholder in loads[lease]?.grants?.leaseholders ?? [] {
+            leases[leaseholder] = nil
+        }
+        loads[lease]?.grants = nil
+        // The delivered value must be stored even if there are no waiters.
+        loads[lease]?.continuesWithoutWaiters = true
+        if let waiter {
+            join(lease, waiter, canLoad: false)
+        }
+    }
+
+    private mutating func finish(_ lease: Stamp, hasFailed: Bool, isDiscarded: Bool, now: Instant, _ effects: inout [Effect]) {
+        // An unknown lease is not an error, because a loader that timed out still reports when it finishes.
+        guard let load = remove(lease) else { return }
+
+        // A refresh that stored nothing counts as a failure, so that the key backs off. Otherwise every read would refresh it again.
+        let wasUseless = isDiscarded && load.waiters.isEmpty
+        if !hasFailed, !wasUseless {
+            backoff.succeeded(load.key.hash)
+        } else if load.continuesWithoutWaiters {
+            backoff.failed(load.key.hash, at: now)
+        }
+        effects.append(.resume(load.waiters.sorted(), lease: lease))
+    }
+
+    private mutating func abandon(_ waiter: WaiterID, _ effects: inout [Effect]) {
+        guard let lease = leases.removeValue(forKey: waiter) else { return }
+        loads[lease]?.waiters.remove(waiter)
+        let wasLeaseholder = loads[lease]?.grants?.leaseholders.remove(waiter) != nil
+
+        if loads[lease]?.isAbandoned == true {
+            _ = remove(lease)
+            effects.append(.cancelLoader(lease: lease))
+        } else if wasLeaseholder {
+            grantLease(lease, &effects)
+        }
+    }
+
+    private mutating func tick(now: Instant, _ effects: inout [Effect]) {
+        backoff.tick(at: now)
+
+        let due = loads.filter { _, load in load.grants != nil || load.start + timeout <= now }
+        // Sort the leases so that the order of the effects is deterministic.
+        for lease in due.keys.sorted() {
+            grantSecondLease(lease, now: now, &effects)
+            if let start = loads[lease]?.start, start + timeout <= now {
+                timeOut(lease, now: now, &effects)
+            }
+        }
+    }
+
+    private mutating func timeOut(_ lease: Stamp, now: Instant, _ effects: inout [Effect]) {
+        guard let load = remove(lease) else { return }
+        if load.continuesWithoutWaiters {
+            backoff.failed(load.key.hash, at: now)
+        }
+        effects.append(.timeOut(load.waiters.sorted(), load.key, lease: lease))
+    }
+
+    // MARK: Loads and leases
 
     private mutating func join(_ lease: Stamp, _ waiter: WaiterID, canLoad: Bool) {
         loads[lease]?.append(waiter, canLoad: canLoad)
@@ -251,7 +307,8 @@ package struct LoadCoalescer: Sendable {
     private mutating func grantLease(_ lease: Stamp, _ effects: inout [Effect]) {
         if let waiter = loads[lease]?.takeLoadingWaiter() {
             loads[lease]?.grants?.leaseholders.insert(waiter)
-            return effects.append(.grant(waiter, lease: lease))
+            effects.append(.grant(waiter, lease: lease))
+            return
         }
         guard let load = loads[lease], let grants = load.grants, grants.leaseholders.isEmpty else { return }
         loads[lease]?.grants = nil
@@ -262,10 +319,10 @@ package struct LoadCoalescer: Sendable {
         effects.append(.noWaiterCanLoad(lease: lease))
     }
 
-    private mutating func grantSecondLease(_ lease: Stamp, _ now: Instant, _ effects: inout [Effect]) {
-        guard let second = loads[lease]?.grants?.secondLeaseAt, second <= now, let waiter = loads[lease]?.takeLoadingWaiter() else {
-            return
-        }
+    /// Lets a second waiter query the data source too, if the first leaseholder is slow.
+    private mutating func grantSecondLease(_ lease: Stamp, now: Instant, _ effects: inout [Effect]) {
+        guard let dueAt = loads[lease]?.grants?.secondLeaseAt, dueAt <= now else { return }
+        guard let waiter = loads[lease]?.takeLoadingWaiter() else { return }
         loads[lease]?.grants?.secondLeaseAt = nil
         loads[lease]?.grants?.leaseholders.insert(waiter)
         effects.append(.grant(waiter, lease: lease))

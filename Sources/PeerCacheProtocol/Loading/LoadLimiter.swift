@@ -12,8 +12,11 @@ package struct LoadLimiter: Sendable {
 
     private let count: Int
     private let maxConcurrency: Int
+    /// The first key that has not been started yet.
     private var next = 0
+    /// The keys to retry, after all other keys have been started.
     private var refused: [Int] = []
+    /// The current limit. It drops when a load is rejected, and rises by one with each load that finishes.
     private var concurrency: Int
     private var running = 0
 
@@ -28,10 +31,12 @@ package struct LoadLimiter: Sendable {
         guard running < concurrency, remainingCount > 0 else { return nil }
         running += 1
         guard next < count else { return refused.removeLast() }
+        let key = next
         next += 1
-        return next - 1
+        return key
     }
 
+    /// Records that a load has finished.
     package mutating func ended() {
         running -= 1
         concurrency = min(maxConcurrency, concurrency + 1)

@@ -62,6 +62,13 @@ package struct CallerOperation: Sendable {
     private static let typicalFailover = 300 * millisecond
     /// The maximum number of unanswered attempts per write. There is a limit because the write itself may be crashing the owners.
     private static let maxUnanswered = 3
+    /// The shortest delay before a refused request is retried. A takeover usually fetches the slot within one round trip.
+    private static let takeoverBackoffMin = 2 * millisecond
+    /// The shortest delay if the placements differ, because the peers must first synchronize their member lists.
+    private static let mismatchBackoffMin = 20 * millisecond
+    private static let backoffMax = 50 * millisecond
+    /// Between these limits, the delay is the age of the operation divided by this number.
+    private static let backoffDivisor: Int64 = 4
 
     private let kind: Kind
     private let startedAt: Int64
@@ -82,7 +89,8 @@ package struct CallerOperation: Sendable {
     package init(_ kind: Kind, timeout: Int64, now: Int64, limit: Int64 = .max) {
         self.kind = kind
         startedAt = now
-        deadline = min(now &+ (kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)), limit)
+        let duration = kind == .read(loads: true) ? Self.minimumTimeout : max(timeout, Self.minimumTimeout)
+        deadline = min(now &+ duration, limit)
     }
 
     /// - Parameter owner: The key's owner in the current placement.
@@ -90,50 +98,68 @@ package struct CallerOperation: Sendable {
         let hasTime = now < deadline
         switch event {
         case .started:
-            return send(owner)
+            return send(to: owner)
         case .notAuthoritative:
             return giveUp
         case .waited(let wasSignalled):
             if !wasSignalled, let stepAfterTimeout {
                 return stepAfterTimeout
             }
-            return hasTime ? send(owner) : giveUp
+            return hasTime ? send(to: owner) : giveUp
         case .refused(let hasSamePlacement):
             guard hasTime else { return giveUp }
-            // The first retries are quick, because a takeover usually fetches the slot within one round trip.
-            let backoff = min(max((now - startedAt) / 4, (hasSamePlacement ? 2 : 20) * Self.millisecond), 50 * Self.millisecond)
-            return wait(for: nil, backoff, now)
+            let backoffMin = hasSamePlacement ? Self.takeoverBackoffMin : Self.mismatchBackoffMin
+            let backoff = max((now - startedAt) / Self.backoffDivisor, backoffMin)
+            return wait(for: nil, atMost: min(backoff, Self.backoffMax), now: now)
         case .conflict:
-            return hasTime ? send(owner) : giveUp
+            return hasTime ? send(to: owner) : giveUp
         case .tooLate:
-            defer { wasTooLate = true }
-            return wasTooLate || !hasTime ? .fail : send(owner)
+            // The response has updated this peer's clock, so one more attempt may succeed.
+            let mayRetry = hasTime && !wasTooLate
+            wasTooLate = true
+            return mayRetry ? send(to: owner) : .fail
         case .unanswered(let failure, let mayHaveWritten):
-            self.lastFailure = failure
+            lastFailure = failure
             guard let target else { return giveUp }
             if case .read = kind {
-                if failure == .timedOut || hasRetried || !hasTime {
-                    return .readReplicas(of: target)
-                }
-                hasRetried = true
-                // Retry the read once, because a new connection to the owner may already exist.
-                return wait(for: target, 0, now, otherwise: .readReplicas(of: target))
+                return nextAfterUnansweredRead(from: target, now: now)
             }
             if mayHaveWritten {
                 unansweredWrites += 1
             }
-            guard hasTime, unansweredWrites < (kind == .update ? 1 : Self.maxUnanswered) else { return .fail }
-            return wait(for: failure == .timedOut ? nil : target, .max, now, otherwise: .fail)
+            return nextAfterUnansweredWrite(to: target, now: now)
         case .missedAtReplicas(let wasOwnerConnected):
             guard wasOwnerConnected, !hasWaited, hasTime else { return .load }
             hasWaited = true
-            // Waiting is worthwhile. If the owner has just joined, it will connect soon. If it has just crashed, it will be replaced soon.
-            let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
-            if lastFailure != .timedOut {
-                return wait(for: target, waitsForSuccessor ? .max : Self.typicalFailover, now)
-            }
-            return kind == .read(loads: true) ? .load : wait(for: nil, Self.typicalFailover, now, otherwise: .load)
+            return waitForOwnerAfterMiss(now: now)
         }
+    }
+
+    private mutating func nextAfterUnansweredRead(from target: PeerID, now: Int64) -> Step {
+        guard lastFailure != .timedOut, !hasRetried, now < deadline else { return .readReplicas(of: target) }
+        hasRetried = true
+        // Retry the read once, because a new connection to the owner may already exist.
+        return wait(for: target, atMost: 0, now: now, otherwise: .readReplicas(of: target))
+    }
+
+    private mutating func nextAfterUnansweredWrite(to target: PeerID, now: Int64) -> Step {
+        let unansweredMax = kind == .update ? 1 : Self.maxUnanswered
+        guard now < deadline, unansweredWrites < unansweredMax else { return .fail }
+        // After a timeout the old connection may still be open, so wait only for a new placement.
+        let reconnectingPeer = lastFailure == .timedOut ? nil : target
+        return wait(for: reconnectingPeer, atMost: .max, now: now, otherwise: .fail)
+    }
+
+    /// Waiting is worthwhile. If the owner has just joined, it will connect soon. If it has just crashed, it will be replaced soon.
+    private mutating func waitForOwnerAfterMiss(now: Int64) -> Step {
+        if lastFailure != .timedOut {
+            let waitsForSuccessor = kind == .read(loads: false, waitsForOwner: true)
+            return wait(for: target, atMost: waitsForSuccessor ? .max : Self.typicalFailover, now: now)
+        }
+        if kind == .read(loads: true) {
+            return .load
+        }
+        return wait(for: nil, atMost: Self.typicalFailover, now: now, otherwise: .load)
     }
 
     private var giveUp: Step {
@@ -144,13 +170,14 @@ package struct CallerOperation: Sendable {
         }
     }
 
-    private mutating func send(_ owner: PeerID?) -> Step {
+    private mutating func send(to owner: PeerID?) -> Step {
         guard let owner else { return giveUp }
         target = owner
         return .send(owner)
     }
 
-    private mutating func wait(for peer: PeerID?, _ nanoseconds: Int64, _ now: Int64, otherwise: Step? = nil) -> Step {
+    /// - Parameter otherwise: The step that follows if the wait times out. See ``stepAfterTimeout``.
+    private mutating func wait(for peer: PeerID?, atMost nanoseconds: Int64, now: Int64, otherwise: Step? = nil) -> Step {
         stepAfterTimeout = otherwise
         return .wait(for: peer, nanoseconds: min(nanoseconds, deadline - now))
     }

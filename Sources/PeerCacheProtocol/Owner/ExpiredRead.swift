@@ -9,16 +9,25 @@ package enum ExpiredRead: Hashable, Sendable {
     ///   - progress: The state of the key's load. If no load is running, one is about to start.
     ///   - softTimeout: How long reads wait for the loader, counted from the load's start. A read that arrives after that does not wait.
     package init(_ progress: LoadCoalescer.Progress, softTimeout: Duration?) {
-        let elapsed: Duration =
-            if case .running(let duration) = progress {
-                duration
-            } else {
-                .zero
-            }
-        if progress == .paused {
+        let elapsed: Duration
+        switch progress {
+        case .paused:
             self = .serveStale
+            return
+        case .none:
+            elapsed = .zero
+        case .running(let duration):
+            elapsed = duration
+        }
+
+        guard let softTimeout else {
+            self = .wait(nil)
+            return
+        }
+        if elapsed < softTimeout {
+            self = .wait(softTimeout - elapsed)
         } else {
-            self = softTimeout.map { $0 > elapsed ? .wait($0 - elapsed) : .serveStale } ?? .wait(nil)
+            self = .serveStale
         }
     }
 }

@@ -18,10 +18,18 @@ package struct OwnerWrite: Sendable {
         case conflict
     }
 
+    /// What must be true of the key for the write to be stored.
+    private enum Condition {
+        case none
+        /// The write is an update, so the key must still have this latest known stamp.
+        case unchanged(Stamp)
+        /// The write is a journal replay, so the key's entry must be older than the crashed owner's write.
+        case olderThan(Stamp)
+    }
+
     private let ackedBy: Int
     private let isCallerLocal: Bool
-    private let expectedStamp: Stamp?
-    private let crashedWriteStamp: Stamp?
+    private let condition: Condition
     /// The reason why ``stamp(above:makeStamp:isServing:)`` returned no stamp.
     private var rejection = Step.tooLate
 
@@ -32,8 +40,11 @@ package struct OwnerWrite: Sendable {
     package init(ackedBy: Int, isCallerLocal: Bool, expectedStamp: Stamp? = nil) {
         self.ackedBy = ackedBy
         self.isCallerLocal = isCallerLocal
-        self.expectedStamp = expectedStamp
-        crashedWriteStamp = nil
+        if let expectedStamp {
+            condition = .unchanged(expectedStamp)
+        } else {
+            condition = .none
+        }
     }
 
     /// Creates a removal for a journal replay. An owner acknowledged a write with the stamp `written`, and then crashed. The removal
@@ -41,8 +52,7 @@ package struct OwnerWrite: Sendable {
     package init(removingOlderThan written: Stamp) {
         ackedBy = 1
         isCallerLocal = false
-        expectedStamp = nil
-        self.crashedWriteStamp = written
+        condition = .olderThan(written)
     }
 
     /// Returns the write's stamp, or `nil` to reject the write. Hold the store's lock from this call until the write is stored.
@@ -51,24 +61,26 @@ package struct OwnerWrite: Sendable {
     /// - Parameter makeStamp: Returns a new stamp above the given one, or `nil` if the caller has given up.
     package mutating func stamp(above known: Stamp, makeStamp: (Stamp) -> Stamp?, isServing: () -> Bool) -> Stamp? {
         var stamp: Stamp?
-        if let crashedWriteStamp {
+        switch condition {
+        case .olderThan(let crashedWriteStamp):
             // Stamp the removal just below the crashed owner's write, so that the write survives if a replica has it.
             if known < crashedWriteStamp.predecessor {
                 stamp = crashedWriteStamp.predecessor
             } else {
                 rejection = .superseded
             }
-        } else if let expectedStamp, expectedStamp != known {
+        case .unchanged(let expectedStamp) where expectedStamp != known:
             rejection = .conflict
-        } else {
+        case .unchanged, .none:
             stamp = makeStamp(known)
         }
+
         // Create the stamp first, and then check the lease. In the opposite order, the lease could expire before the stamp is created.
-        if isServing() {
-            return stamp
+        guard isServing() else {
+            rejection = .refuse
+            return nil
         }
-        rejection = .refuse
-        return nil
+        return stamp
     }
 
     /// Whether the owner may acknowledge a write after waiting for the replicas. Returns `false` if the lease lapsed during the wait,
@@ -92,7 +104,8 @@ package struct OwnerWrite: Sendable {
                 return .replicate(confirmations: required, isRequired: true)
             }
             // A local caller's journal is in this process, so a crash would lose both the write and the journal. Wait for one replica.
-            return .replicate(confirmations: isCallerLocal ? min(1, others) : 0, isRequired: false)
+            let confirmations = isCallerLocal ? min(1, others) : 0
+            return .replicate(confirmations: confirmations, isRequired: false)
         }
     }
 }

@@ -4,10 +4,12 @@ package import PeerCacheCore
 package struct RefreshPoint: Hashable, Sendable {
     /// The fraction of the time to live, in units of 1/65,536.
     private let fraction: UInt64
-    private static let whole: UInt64 = 1 << 16
+    private static let fractionBits: UInt64 = 16
+    private static let whole: UInt64 = 1 << fractionBits
 
     package init(_ fraction: Double) {
-        self.fraction = UInt64(max(0, min(fraction, 1)) * Double(Self.whole))
+        let clamped = max(0, min(fraction, 1))
+        self.fraction = UInt64(clamped * Double(Self.whole))
     }
 
     /// Whether a value is due for a refresh. Each refresh is delayed by up to `(1 - fraction) * ttl / 2`, so that values that were loaded
@@ -17,8 +19,15 @@ package struct RefreshPoint: Hashable, Sendable {
         guard let left = leftMilliseconds, left > 0 else { return false }
         let age = nowMilliseconds > stamp.milliseconds ? nowMilliseconds - stamp.milliseconds : 0
         let lifetime = Double(age) + Double(left)
-        var random = SplitMix64(seed: hash ^ stamp.clock)
-        let jitter = (Self.whole - min(fraction, Self.whole)) / 2 * (random.next() >> 48) / Self.whole
-        return Double(age) * Double(Self.whole) >= lifetime * Double(fraction + jitter)
+        let dueFraction = fraction + jitter(seed: hash ^ stamp.clock)
+        return Double(age) * Double(Self.whole) >= lifetime * Double(dueFraction)
+    }
+
+    /// Returns up to half of the fraction that remains after the refresh point.
+    private func jitter(seed: UInt64) -> UInt64 {
+        var random = SplitMix64(seed: seed)
+        let randomFraction = random.next() >> (64 - Self.fractionBits)
+        let jitterMax = (Self.whole - min(fraction, Self.whole)) / 2
+        return jitterMax * randomFraction / Self.whole
     }
 }

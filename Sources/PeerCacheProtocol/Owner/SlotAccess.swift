@@ -28,7 +28,8 @@ package struct SlotAccess: Sendable {
 
     /// - Parameter isOwner: Whether the placement makes this peer the slot's owner.
     package func admit(isOwner: Bool) -> Admission {
-        !isOwner || !holdsLease ? .refused : isServing ? .admitted : .takingOver
+        guard isOwner, holdsLease else { return .refused }
+        return isServing ? .admitted : .takingOver
     }
 
     /// Whether the result of a load may be stored. If the placement changed during the load, another peer may have owned the key for a

@@ -14,10 +14,12 @@ package struct BucketSet: Hashable, Sendable {
         }
     }
 
+    /// Decodes the ``bytes`` of a set. Returns `nil` if the length is wrong.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count == Self.byteCount else { return nil }
         for offset in slots.indices {
-            let part = UnsafeRawBufferPointer(rebasing: bytes[offset * SlotSet.byteCount..<(offset + 1) * SlotSet.byteCount])
+            let start = offset * SlotSet.byteCount
+            let part = UnsafeRawBufferPointer(rebasing: bytes[start..<start + SlotSet.byteCount])
             guard let set = SlotSet(part) else { return nil }
             slots[offset] = set
         }
@@ -25,7 +27,18 @@ package struct BucketSet: Hashable, Sendable {
 
     package static let all = BucketSet((0..<BucketIndex.count).compactMap { BucketIndex(index: $0) })
 
-    package var bytes: [UInt8] { slots.flatMap { $0.isEmpty ? [UInt8](repeating: 0, count: SlotSet.byteCount) : $0.bytes } }
+    /// The wire encoding, which has one bitmap of slots for each position within a slot.
+    package var bytes: [UInt8] {
+        var bytes: [UInt8] = []
+        for set in slots {
+            if set.isEmpty {
+                bytes += repeatElement(0, count: SlotSet.byteCount)
+            } else {
+                bytes += set.bytes
+            }
+        }
+        return bytes
+    }
 
     package var isEmpty: Bool { slots.allSatisfy(\.isEmpty) }
 
@@ -60,7 +73,7 @@ package struct BucketSet: Hashable, Sendable {
     /// The buckets, ordered by their position within their slot.
     package var buckets: [BucketIndex] {
         slots.enumerated().flatMap { offset, set in
-            set.slots.compactMap { BucketIndex(index: $0.index * BucketIndex.perSlot + offset) }
+            set.slots.compactMap { slot in BucketIndex(index: slot.index * BucketIndex.perSlot + offset) }
         }
     }
 }

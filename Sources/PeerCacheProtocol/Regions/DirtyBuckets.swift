@@ -4,31 +4,58 @@ package import PeerCacheCore
 /// Each bucket is invalidated a second time after a delay, because that region may have reloaded old values from a lagging database. All
 /// times are milliseconds.
 package struct DirtyBuckets: Sendable {
-    private var pending = BucketSet()
-    private var nextRepeat = BucketSet()
-    private var laterRepeat = BucketSet()
-    /// `pendingSince` is the time at which the first bucket was added to ``pending``. The other two say when the repeats are due.
-    private var pendingSince: Int64 = 0
-    private var nextRepeatAt = Int64.max
-    private var laterRepeatAt = Int64.max
-    /// The buckets in flight. Those in `new` are being sent for the first time, and those in `old` for the second time.
-    private var inFlight: (new: BucketSet, since: Int64, old: BucketSet)?
+    /// The buckets in a request that the region has not acknowledged yet.
+    private struct Request {
+        /// The buckets that are being invalidated for the first time.
+        let first: BucketSet
+        /// The time at which the oldest bucket in `first` became dirty.
+        let dirtySince: Int64
+        /// The buckets that are being invalidated for the second time.
+        let repeated: BucketSet
+    }
+
+    /// Buckets that wait for their second invalidation.
+    private struct Repeat {
+        var buckets = BucketSet()
+        var dueAt = Int64.max
+    }
+
     /// A bucket's second invalidation waits longer if its first invalidation was late. This is the limit on that wait.
     package static let maxRepeatDelay: Int64 = 600_000
+
+    /// The buckets that wait for their first invalidation.
+    private var pending = BucketSet()
+    /// The time at which the first bucket was added to ``pending``.
+    private var pendingSince: Int64 = 0
+    private var nextRepeat = Repeat()
+    private var laterRepeat = Repeat()
+    private var inFlight: Request?
 
     package init() {}
 
     /// The time at which the oldest dirty bucket was added, or `nil` if no bucket is dirty (see ``isDirty(_:)``).
-    package var oldest: Int64? { inFlight.flatMap { $0.new.isEmpty ? nil : $0.since } ?? (pending.isEmpty ? nil : pendingSince) }
+    package var oldest: Int64? {
+        if let inFlight, !inFlight.first.isEmpty {
+            return inFlight.dirtySince
+        }
+        return pending.isEmpty ? nil : pendingSince
+    }
 
     /// All buckets that still need a first or second invalidation.
     package var all: BucketSet {
-        [nextRepeat, laterRepeat, inFlight?.new, inFlight?.old].compactMap(\.self).reduce(pending) { $0.union($1) }
+        var all = pending
+        all.formUnion(nextRepeat.buckets)
+        all.formUnion(laterRepeat.buckets)
+        if let inFlight {
+            all.formUnion(inFlight.first)
+            all.formUnion(inFlight.repeated)
+        }
+        return all
     }
 
     /// Whether the bucket still needs its first invalidation.
     package func isDirty(_ bucket: BucketIndex) -> Bool {
-        pending.contains(bucket) || inFlight?.new.contains(bucket) == true
+        pending.contains(bucket) || inFlight?.first.contains(bucket) == true
     }
 
     package mutating func markDirty(_ buckets: BucketSet, at now: Int64) {
@@ -44,18 +71,19 @@ package struct DirtyBuckets: Sendable {
     /// Returns the buckets to send now, or `nil` if none are due or a request is in flight. After sending them, the caller must call
     /// ``acknowledge(at:lag:)`` or ``requeue(at:)``.
     package mutating func take(at now: Int64) -> BucketSet? {
-        guard inFlight == nil, !pending.isEmpty || now >= nextRepeatAt else { return nil }
+        guard inFlight == nil else { return nil }
+        let isRepeatDue = now >= nextRepeat.dueAt
+        guard isRepeatDue || !pending.isEmpty else { return nil }
+
         var due = pending
-        var old = BucketSet()
-        if now >= nextRepeatAt {
-            old = nextRepeat
+        var repeated = BucketSet()
+        if isRepeatDue {
+            repeated = nextRepeat.buckets
+            due.formUnion(repeated)
             nextRepeat = laterRepeat
-            nextRepeatAt = laterRepeatAt
-            laterRepeat = BucketSet()
-            laterRepeatAt = .max
-            due.formUnion(old)
+            laterRepeat = Repeat()
         }
-        inFlight = (pending, pendingSince, old)
+        inFlight = Request(first: pending, dirtySince: pendingSince, repeated: repeated)
         pending = BucketSet()
         return due
     }
@@ -65,7 +93,7 @@ package struct DirtyBuckets: Sendable {
     package mutating func acknowledge(at now: Int64, lag: Int64) {
         guard let sent = inFlight else { return }
         inFlight = nil
-        scheduleRepeat(sent.new, delay: now - sent.since, lag: lag, at: now)
+        scheduleRepeat(sent.first, delay: now - sent.dirtySince, lag: lag, at: now)
     }
 
     /// Schedules the second invalidation of buckets that were just invalidated.
@@ -78,12 +106,12 @@ package struct DirtyBuckets: Sendable {
         }
         let time = now + max(lag, min(delay, Self.maxRepeatDelay))
         // Do not postpone buckets that are already scheduled, or steady writes would delay them forever.
-        if nextRepeat.isEmpty || time == nextRepeatAt {
-            nextRepeat = nextRepeat.union(buckets)
-            nextRepeatAt = time
+        if nextRepeat.buckets.isEmpty || time == nextRepeat.dueAt {
+            nextRepeat.dueAt = time
+            nextRepeat.buckets.formUnion(buckets)
         } else {
-            laterRepeatAt = laterRepeat.isEmpty ? time : max(laterRepeatAt, time)
-            laterRepeat = laterRepeat.union(buckets)
+            laterRepeat.dueAt = laterRepeat.buckets.isEmpty ? time : max(laterRepeat.dueAt, time)
+            laterRepeat.buckets.formUnion(buckets)
         }
     }
 
@@ -91,10 +119,10 @@ package struct DirtyBuckets: Sendable {
     package mutating func requeue(at now: Int64) {
         guard let lost = inFlight else { return }
         inFlight = nil
-        markDirty(lost.new, at: now)
-        markDirty(lost.old, at: now)
-        if !lost.new.isEmpty {
-            pendingSince = lost.since
+        markDirty(lost.first, at: now)
+        markDirty(lost.repeated, at: now)
+        if !lost.first.isEmpty {
+            pendingSince = lost.dirtySince
         }
     }
 }

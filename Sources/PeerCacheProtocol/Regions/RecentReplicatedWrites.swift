@@ -10,6 +10,10 @@ package struct RecentReplicatedWrites: Sendable {
         var buckets = BucketSet()
         /// The slots that changed owners, by former owner.
         var moved = SortedMap<PeerID, SlotSet>()
+
+        func hasMoved(_ slot: Slot) -> Bool {
+            moved.values.contains { $0.contains(slot) }
+        }
     }
 
     private var latest = Generation()
@@ -30,15 +34,15 @@ package struct RecentReplicatedWrites: Sendable {
 
     /// Whether the slot recently had another owner, which may have written to it just before the move.
     package func hasMoved(_ slot: Slot) -> Bool {
-        [latest.moved, previous.moved].contains { $0.values.contains { $0.contains(slot) } }
+        latest.hasMoved(slot) || previous.hasMoved(slot)
     }
 
     /// Returns the buckets that departed owners may have written to. This includes the buckets of slots that moved to a new owner before
     /// this peer noticed the departure. Each owner's buckets are returned only once.
     package mutating func takeBucketsOfDepartedOwners(where hasDeparted: (PeerID) -> Bool) -> BucketSet {
         var slots = SlotSet()
-        for part in [latest.moved, previous.moved] {
-            for (owner, lost) in part where hasDeparted(owner) {
+        for generation in [latest, previous] {
+            for (owner, lost) in generation.moved where hasDeparted(owner) {
                 slots.formUnion(lost)
             }
         }

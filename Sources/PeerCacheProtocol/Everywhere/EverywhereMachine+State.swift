@@ -1,0 +1,51 @@
+internal import PeerCacheCore
+
+/// The records that the machine keeps for each load and each member.
+extension EverywhereMachine {
+    /// A running load.
+    struct Load {
+        enum Kind: Equatable {
+            /// A scheduled refresh.
+            case refresh
+            /// A load that a caller has requested. It does not wait for a refresh to finish.
+            case reload
+            /// A local load, whose result replaces the incomplete value with this stamp.
+            case local(replacing: Stamp)
+        }
+
+        let number: UInt64
+        let start: Int64
+        let kind: Kind
+    }
+
+    /// What this instance knows about another member, and when to contact it next.
+    struct MemberState {
+        /// A lower bound on the member's stamp, or `nil` if it has not responded yet.
+        var knownStamp: Stamp?
+        var hasRequestInFlight = false
+        var isUnregistered = false
+        var isIncompatible = false
+        /// The number of consecutive requests without a response.
+        var failureCount = 0
+        /// The earliest time for a retry, in monotonic nanoseconds.
+        var retryAt = Int64.min
+        /// The time of the next periodic poll, in monotonic nanoseconds.
+        var pollAt = Int64.min
+
+        var isExcluded: Bool { isUnregistered || isIncompatible }
+
+        /// Whether the member is known to have the value with this stamp, or a newer one.
+        func hasReached(_ stamp: Stamp) -> Bool {
+            guard let knownStamp else { return false }
+            return knownStamp >= stamp
+        }
+
+        /// Clears the exclusion and the backoff, so that the member is contacted again.
+        mutating func readmit() {
+            isUnregistered = false
+            isIncompatible = false
+            failureCount = 0
+            retryAt = .min
+        }
+    }
+}
