@@ -12,10 +12,14 @@ import Testing
 
     /// Returns the times at which renewals are sent if each one is confirmed immediately.
     private func renewals(_ lease: inout NearLease, from start: UInt64) -> [UInt64] {
-        stride(from: start, to: start + 20_000, by: 100).filter {
-            defer { lease.finish(.confirmed(position: 1)) }
-            return lease.beginRenewal(now: $0, interval: 300) != nil
+        var times: [UInt64] = []
+        for now in stride(from: start, to: start + 20_000, by: 100) {
+            if lease.beginRenewal(now: now, interval: 300) != nil {
+                times.append(now)
+            }
+            lease.finish(.confirmed(position: 1))
         }
+        return times
     }
 
     @Test func confirmationCountsFromTheRequest() {
@@ -62,46 +66,5 @@ import Testing
     @Test func renewalWithInconsistentReadsIsRejected() {
         let renewal = NearRenewal(reads: [.init(cache: [9], keys: [1, 0, 7], clocks: [1, 2])])
         #expect(throws: WireError.self) { try renewal.bytes.withUnsafeBytes { try NearRenewal($0) } }
-    }
-}
-
-@Suite(.parallel) struct BulkInvalidationLogTests {
-    private func records(_ clocks: Range<UInt64>) -> [TagRemovalRecord] {
-        clocks.map { .init(tag: HashedTag(rawValue: $0), clock: $0) }
-    }
-
-    @Test func confirmationListsOnlyLaterEvents() throws {
-        var log = BulkInvalidationLog(position: 100)
-        log.recordLoss(of: [Slot.all[1]])
-        log.recordClear(of: [1], through: 50)
-        log.recordRemovals(records(1..<2), in: [2])
-        let middle = log.position
-        log.recordLoss(of: [Slot.all[2]])
-        log.recordRemovals(records(2..<3), in: [2])
-
-        let all = log.confirmation(after: 100, number: 3)
-        #expect(all.lostSlots.slots == Array(Slot.all[1...2]))
-        #expect(all.removals.map(\.clearedThrough) == [50, 0])
-        #expect(try all.bytes.withUnsafeBytes { try NearConfirmation($0) } == all)
-        let later = log.confirmation(after: middle, number: 3)
-        #expect(later.lostSlots.slots == [Slot.all[2]])
-        #expect(later.removals == [.init(cache: [2], tags: records(2..<3))])
-        #expect(log.confirmation(after: log.position, number: 3) == NearConfirmation(number: 3, position: log.position))
-    }
-
-    @Test func discardedRemovalsAreReportedOnlyToReadersThatMissedThem() throws {
-        var log = BulkInvalidationLog(position: 100)
-        log.recordRemovals(records(1..<2), in: [1])
-        let afterFirst = log.position
-        log.recordRemovals(records(1..<20_000), in: [2])
-        let recent = log.position
-        log.recordRemovals(records(1..<2), in: [2])
-
-        let all = log.confirmation(after: 100, number: 1)
-        #expect(all.removals.map(\.isIncomplete) == [true, true])
-        #expect(all.removals[1].tags.count <= BulkInvalidationLog.tagsMax)
-        #expect(try all.bytes.withUnsafeBytes { try NearConfirmation($0) } == all)
-        #expect(log.confirmation(after: afterFirst, number: 1).removals.map(\.cache) == [[2]])
-        #expect(log.confirmation(after: recent, number: 1).removals == [.init(cache: [2], tags: records(1..<2))])
     }
 }

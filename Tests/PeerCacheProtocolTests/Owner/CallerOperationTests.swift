@@ -4,7 +4,8 @@ import Testing
 import PeerCacheTestTraits
 
 @Suite(.parallel) struct CallerOperationTests {
-    private static let (one, two) = (PeerID(high: 0, low: 1), PeerID(high: 0, low: 2))
+    private static let one = PeerID(high: 0, low: 1)
+    private static let two = PeerID(high: 0, low: 2)
     private static let second: Int64 = 1_000_000_000
 
     /// Drives an operation with a manual clock. The test decides whether each wait succeeds or times out.
@@ -24,11 +25,8 @@ import PeerCacheTestTraits
     }
 
     private func nanoseconds(_ step: CallerOperation.Step) -> Int64? {
-        if case .wait(_, let time) = step {
-            time
-        } else {
-            nil
-        }
+        guard case .wait(_, let time) = step else { return nil }
+        return time
     }
 
     @Test func writeWaitsForSuccessorAndIsResent() {

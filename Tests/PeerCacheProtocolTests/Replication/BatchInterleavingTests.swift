@@ -7,7 +7,8 @@ import Testing
 
 /// Tests races between transfer batches, repairs and late writes, using a source store and a target store.
 @Suite(.parallel) struct BatchInterleavingTests {
-    private let (source, target): (StoreFixture, StoreFixture)
+    private let source: StoreFixture
+    private let target: StoreFixture
     private let key: TestKey
 
     init() throws {

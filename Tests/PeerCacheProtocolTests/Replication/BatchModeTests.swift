@@ -7,7 +7,8 @@ import Testing
 
 /// Tests how a transfer batch is combined with the local entries.
 @Suite(.parallel) struct BatchModeTests {
-    private let (source, target): (StoreFixture, StoreFixture)
+    private let source: StoreFixture
+    private let target: StoreFixture
     private let key: TestKey
 
     init() throws {
@@ -53,8 +54,8 @@ import Testing
             try target.store.apply(batch: $0, request: request, modes: [target.slot: mode], isReloadable: { _ in isReloadable }, context)
         }
         fetch()
-        for floor in result.watermarks {
-            target.store.raiseWatermark(floor)
+        for watermark in result.watermarks {
+            target.store.raiseWatermark(watermark)
         }
         target.store.apply(.endReplacement, to: target.slot, caches: caches)
     }

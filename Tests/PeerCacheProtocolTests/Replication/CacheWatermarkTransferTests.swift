@@ -8,12 +8,15 @@ import Testing
 /// Tests transfers of a slot that two caches share. A peer may have all of the slot's entries for one cache while it is still fetching the
 /// entries for the other cache. Both the source and the target must keep the two caches' watermarks separate.
 @Suite(.parallel) struct CacheWatermarkTransferTests {
-    private let (source, target): (StoreFixture, StoreFixture)
-    /// A cache with few replicas, and a cache with many replicas. The source and the target have each registered both caches.
+    private let source: StoreFixture
+    private let target: StoreFixture
+    /// A cache with few replicas. The source and the target have each registered both caches.
     private let few = CacheIndex(0)
+    /// A cache with many replicas.
     private let many: CacheIndex
-    /// `key` belongs to the cache `few`, and `other` belongs to the cache `many`. The two keys are in the same bucket.
+    /// A key of the cache `few`.
     private let key: TestKey
+    /// A key of the cache `many`, in the same bucket as `key`.
     private let other: TestKey
 
     init() throws {

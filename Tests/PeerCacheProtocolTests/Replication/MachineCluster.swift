@@ -11,13 +11,20 @@ struct MachineCluster {
         var question: ReplicaMachine.Request
     }
 
+    struct Batch {
+        var from: Int
+        var to: Int
+        var slots: [Slot]
+        var modes: [Slot: BatchMode]
+    }
+
     let ids: [PeerID]
     var machines: [ReplicaMachine]
     var copies: [Int]
     /// Calls that have not been delivered yet.
     var calls: [Call] = []
     /// The transfer batches that have been delivered.
-    var pages: [(from: Int, to: Int, slots: [Slot], modes: [Slot: BatchMode])] = []
+    var pages: [Batch] = []
     /// The store changes that each machine has requested.
     var changes: [(peer: Int, change: ReplicaMachine.StoreChange)] = []
     /// Calls to these peers stay in ``calls``.
@@ -34,6 +41,11 @@ struct MachineCluster {
         for peer in 0..<peers {
             handle(.leaseStatus(.held), at: peer)
         }
+    }
+
+    /// Whether no machine has a slot left to take over, to copy or to hand off.
+    var isSettled: Bool {
+        machines.allSatisfy { $0.unsettledCount == 0 && $0.pendingHandoffCount == 0 }
     }
 
     func availability(of slot: Slot, at peer: Int) -> SlotAvailability {
@@ -57,14 +69,17 @@ struct MachineCluster {
 
     private mutating func perform(_ effects: [ReplicaMachine.Effect], at peer: Int) {
         for effect in effects {
-            if case .store(_, let change) = effect {
+            switch effect {
+            case .store(_, let change):
                 changes.append((peer, change))
-            }
-            if case .publish(let slot, let availability) = effect {
+            case .publish(let slot, let availability):
                 availabilities[peer][slot.index] = availability
-            }
-            if case .call(let id, let question, let to) = effect, let to = ids.firstIndex(of: to) {
-                calls.append(Call(from: peer, to: to, id: id, question: question))
+            case .call(let id, let request, let receiverID):
+                if let receiver = ids.firstIndex(of: receiverID) {
+                    calls.append(Call(from: peer, to: receiver, id: id, question: request))
+                }
+            case .synchronize:
+                break
             }
         }
     }
@@ -76,7 +91,8 @@ struct MachineCluster {
         let present = (placed + leaving).sorted()
         placement = try Placement.build(members: members, digest: placement.digest + 1, ranks: 7)
         for peer in present {
-            handle(.placement(placement, present: present.filter { $0 != peer }.map { ids[$0] }, copies: copies, voters: voters), at: peer)
+            let others = present.filter { $0 != peer }.map { ids[$0] }
+            handle(.placement(placement, present: others, copies: copies, voters: voters), at: peer)
         }
     }
 
@@ -107,7 +123,8 @@ struct MachineCluster {
             return .reported(answer)
         case .pull(let request, _, let digest):
             guard machines[call.to].digest == digest else { return .placementMismatch }
-            pages.append((call.to, call.from, request.slots, machines[call.from].batchModes(of: call.id)))
+            let modes = machines[call.from].batchModes(of: call.id)
+            pages.append(Batch(from: call.to, to: call.from, slots: request.slots, modes: modes))
             return .pulled(slots: request.slots.count, next: 0, bytes: 100)
         case .compare:
             return .differ([])
@@ -119,10 +136,12 @@ struct MachineCluster {
 
 extension MachineCluster.Call {
     var isPull: Bool {
-        if case .pull = question {
-            true
-        } else {
-            false
-        }
+        guard case .pull = question else { return false }
+        return true
+    }
+
+    var isMissedNotice: Bool {
+        guard case .missed = question else { return false }
+        return true
     }
 }

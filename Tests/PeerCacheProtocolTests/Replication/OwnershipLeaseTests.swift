@@ -16,8 +16,8 @@ import PeerCacheTestTraits
     private func view(_ count: Int, departed: [Int] = [], cause: DeathCause? = .silent) -> MembershipView {
         let members = (1...count).map { number in
             let record = MemberRecord(id: id(number), address: PeerAddress(host: "127.0.0.1", port: 1))
-            return departed.contains(number)
-                ? Member(record, status: cause == nil ? .left : .dead, cause: cause) : Member(record, status: .alive)
+            guard departed.contains(number) else { return Member(record, status: .alive) }
+            return Member(record, status: cause == nil ? .left : .dead, cause: cause)
         }
         return MembershipView(me: id(1), members: members, version: 1, digest: 1)
     }
@@ -142,15 +142,11 @@ import PeerCacheTestTraits
             "the lease stays invalid until the machine has been notified"
         )
         let inputs = lease.pendingChange?.inputs ?? []
-        #expect(
-            inputs.contains {
-                if case .resumed = $0 {
-                    true
-                } else {
-                    false
-                }
-            } == test.isNoticed
-        )
+        let hasResumed = inputs.contains { input in
+            guard case .resumed = input else { return false }
+            return true
+        }
+        #expect(hasResumed == test.isNoticed)
     }
 
     @Test func singleInstanceIsUnaffectedByPause() throws {

@@ -10,7 +10,7 @@ import PeerCacheTestTraits
         var cluster = MachineCluster(peers: placed + 1, copies: copies)
         try cluster.setPlacement(Array(0..<placed))
         cluster.run()
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
         cluster.pages = []
         return cluster
     }
@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         #expect(cluster.machines[0].pendingHandoffCount > 0, "the previous owner keeps its copies")
         cluster.run()
         #expect(cluster.servedCount(at: 2) == cluster.slots(ownedBy: 2).count)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
     }
 
     @Test func takeoverWaitsForUnresponsiveMemberUntilItIsDeclaredDead() throws {
@@ -181,13 +181,7 @@ import PeerCacheTestTraits
         }
         try cluster.setPlacement([0, 1])
         cluster.machines[0].markDirty(slot, at: cluster.ids[1])
-        cluster.run {
-            if case .missed = $0.question {
-                true
-            } else {
-                false
-            }
-        }
+        cluster.run { $0.isMissedNotice }
         cluster.handle(.leaseStatus(.held), at: 0)
         cluster.run(seconds: 5)
         #expect(cluster.pages.first { $0.to == 0 && $0.modes[slot] != nil }?.modes[slot]?.isReplacement == true)
@@ -237,21 +231,17 @@ import PeerCacheTestTraits
         cluster.handle(.resumed, at: 0)
         try cluster.setPlacement([0, 1])
         cluster.run(seconds: 2)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
         #expect(
             !cluster.pages.contains { $0.to == 1 && $0.modes[otherSlot] != nil },
             "data from the paused peer must not overwrite a later write"
         )
         for slot in [pausedSlot, otherSlot] {
-            #expect(
-                cluster.pages.contains {
-                    if $0.to == 0, case .replace = $0.modes[slot] {
-                        true
-                    } else {
-                        false
-                    }
-                }
-            )
+            let wasReplaced = cluster.pages.contains { batch in
+                guard case .replace = batch.modes[slot] else { return false }
+                return batch.to == 0
+            }
+            #expect(wasReplaced)
         }
     }
 
@@ -275,7 +265,7 @@ import PeerCacheTestTraits
         #expect(cluster.machines[2].pendingHandoffCount == replicaSlots + owned)
         #expect(cluster.changes.count { $0 == (2, .release(rank: 1)) } == owned, "Caches without replicas would become stale.")
         cluster.run(seconds: 2)
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
     }
 
     @Test func replicaThatMissedWriteIsUnavailableUntilItHasCopiedSlot() throws {
@@ -321,7 +311,7 @@ import PeerCacheTestTraits
         let before = cluster.placement
         try cluster.setPlacement([0, 1, 2])
         cluster.run()
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
         let owned = Set(cluster.slots(ownedBy: 2))
         for page in cluster.pages where page.to == 2 {
             #expect(page.slots.allSatisfy { !owned.contains($0) || before.owner(of: $0) == cluster.ids[page.from] })
@@ -361,7 +351,7 @@ import PeerCacheTestTraits
         cluster.run(seconds: ReplicaConfiguration().repairCycle.components.seconds + 1) { call in
             guard case .compare(let buckets) = call.question else { return true }
             for bucket in buckets {
-                Slot(index: bucket.slot).map { _ = compared[$0, default: []].insert([ids[call.from], ids[call.to]]) }
+                compared[Slot(containing: bucket), default: []].insert([ids[call.from], ids[call.to]])
             }
             return true
         }

@@ -50,7 +50,7 @@ import PeerCacheTestTraits
             }
             return true
         }
-        #expect(cluster.machines.allSatisfy { $0.unsettledCount + $0.pendingHandoffCount == 0 })
+        #expect(cluster.isSettled)
         // The new peer stores three quarters of the slots.
         let fullBatches = Slot.count * 3 / 4 / PullRequest.slotsMax
         #expect((fullBatches * 9 / 10...fullBatches * 2).contains(requests))
