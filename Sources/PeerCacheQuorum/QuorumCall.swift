@@ -366,7 +366,7 @@ final class QuorumCall: Sendable {
                 switch status {
                 case .ok, .superseded:
                     read.acked(voter, stamp)
-                case .forgotten where !cache.types.isVersioned:
+                case .discarded where !cache.types.isVersioned:
                     read.acked(voter, stamp)
                 default:
                     read.failed(voter)
@@ -378,7 +378,7 @@ final class QuorumCall: Sendable {
                 switch status {
                 case .ok, .superseded:
                     write.acked(voter)
-                case .forgotten:
+                case .discarded:
                     if content.isRemoval {
                         write.acked(voter)
                     } else {

@@ -64,7 +64,7 @@ package struct RegionServer: Plugin {
             }
         } else {
             guard cache.knownStamp(key) == seen else {
-                return reply.reject(.overtaken)
+                return reply.reject(.conflict)
             }
             if content.isRemoval || wasWritten {
                 return respond(reply, cache, key, at: seen, wasWritten)
@@ -84,8 +84,8 @@ package struct RegionServer: Plugin {
             switch stored.status {
             case .notOwner:
                 reply.send(cluster.notOwner)
-            case .overtaken:
-                reply.reject(.overtaken)
+            case .conflict:
+                reply.reject(.conflict)
             default:
                 self.respond(reply, cache, key, at: stored.stamp, wasWritten)
             }

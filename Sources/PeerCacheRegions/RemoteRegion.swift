@@ -39,7 +39,7 @@ struct RemoteRegion: Sendable {
                 return .done(mayConflict ? .possibleConflict(known) : .done(known))
             case .notOwner(let placement):
                 return .failed(client.refused(under: placement, by: owner, routing))
-            case .rejected(.overtaken):
+            case .rejected(.conflict):
                 return .done(.stampChanged)
             // The change is sent again later.
             case .unanswered, .timedOut, .rejected(.unsupported), .rejected(.overloaded), .rejected(.shuttingDown):

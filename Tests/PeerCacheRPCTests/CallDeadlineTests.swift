@@ -28,7 +28,7 @@ import PeerCacheTestTraits
             case .get:
                 .get
             case .getIfPresent, .update:
-                .look
+                .readForUpdate
             case .set:
                 .set
             }
@@ -164,7 +164,7 @@ import PeerCacheTestTraits
         }
     }
 
-    @Test(arguments: [RequestKind.getMany, .setMany]) func leftoverKeysKeepTheDeadlineOfTheirBatch(batch: RequestKind) async throws {
+    @Test(arguments: [RequestKind.getMany, .writeMany]) func leftoverKeysKeepTheDeadlineOfTheirBatch(batch: RequestKind) async throws {
         let single: RequestKind = batch == .getMany ? .get : .set
         try await withScriptedOwner { request, connection, peer in
             guard request.kind == batch || request.kind == single else { return false }
@@ -174,10 +174,10 @@ import PeerCacheTestTraits
             Task {
                 try await ClusterClock.sleep(for: delay)
                 // To refuse a `setMany`, an owner responds with `.ok` and marks each refused key in the response body.
-                var refusal = WireResponse(id: id, status: kind == .setMany ? .ok : .notOwner)
+                var refusal = WireResponse(id: id, status: kind == .writeMany ? .ok : .notOwner)
                 refusal.placement = peer.cluster.table.routing.digest
                 [1, 1 as UInt8].withUnsafeBytes { refused in
-                    if kind == .setMany {
+                    if kind == .writeMany {
                         refusal.value = refused
                     }
                     connection.respond(refusal)
@@ -225,7 +225,7 @@ import PeerCacheTestTraits
     @Test func batchesOfSetManyShareOneDeadline() async throws {
         let timeouts = Lock<[UInt32]>([])
         try await withScriptedOwner { request, connection, _ in
-            guard request.kind == .setMany else { return false }
+            guard request.kind == .writeMany else { return false }
             timeouts.withLock { $0.append(request.deadlineMilliseconds) }
             let id = request.id
             Task {
@@ -241,7 +241,7 @@ import PeerCacheTestTraits
                 ttl: nil,
                 since: ClusterClock.monotonicNanoseconds
             )
-            try await eventually("the owner has received a request") { owner.count(of: .setMany) > 0 }
+            try await eventually("the owner has received a request") { owner.count(of: .writeMany) > 0 }
             #expect(timeouts.withLock { $0 }.dropFirst().allSatisfy { $0 <= 300 }, "the first batch used 700 of the 1000 ms")
         }
     }
@@ -301,7 +301,7 @@ import PeerCacheTestTraits
             switch request.kind {
             case .lock:
                 Self.grantLock(to: request.id, on: connection)
-            case .change, .look:
+            case .compareAndSet, .readForUpdate:
                 Self.respond(.notOwner, to: request.id, on: connection, of: peer, after: .milliseconds(200))
             default:
                 return false
@@ -309,8 +309,8 @@ import PeerCacheTestTraits
             return true
         } _: { _, cache, owner in
             try await expectBothAttemptsToFail(try await lock(cache, thenSpend: .milliseconds(1700)))
-            try await eventually("the owner has received the second attempt") { owner.count(of: .look) > 0 }
-            #expect(owner.count(of: .look) == 1, "the first attempt left no time for a retry")
+            try await eventually("the owner has received the second attempt") { owner.count(of: .readForUpdate) > 0 }
+            #expect(owner.count(of: .readForUpdate) == 1, "the first attempt left no time for a retry")
         }
     }
 
@@ -338,7 +338,7 @@ import PeerCacheTestTraits
                 try await expectBothAttemptsToFail(locked)
             }
             _ = await cache.untyped.cluster.call(owner.id, Message(.readClock), timeout: timeout)
-            #expect(owner.count(of: .change) + owner.count(of: .look) == 0)
+            #expect(owner.count(of: .compareAndSet) + owner.count(of: .readForUpdate) == 0)
         }
     }
 

@@ -55,28 +55,28 @@ void   peercache__member__init
   static const Peercache__Member init_value = PEERCACHE__MEMBER__INIT;
   *message = init_value;
 }
-void   peercache__claim__init
-                     (Peercache__Claim         *message)
+void   peercache__slot_report_request__init
+                     (Peercache__SlotReportRequest         *message)
 {
-  static const Peercache__Claim init_value = PEERCACHE__CLAIM__INIT;
+  static const Peercache__SlotReportRequest init_value = PEERCACHE__SLOT_REPORT_REQUEST__INIT;
   *message = init_value;
 }
-void   peercache__claim_answer__init
-                     (Peercache__ClaimAnswer         *message)
+void   peercache__slot_report_response__init
+                     (Peercache__SlotReportResponse         *message)
 {
-  static const Peercache__ClaimAnswer init_value = PEERCACHE__CLAIM_ANSWER__INIT;
+  static const Peercache__SlotReportResponse init_value = PEERCACHE__SLOT_REPORT_RESPONSE__INIT;
   *message = init_value;
 }
-void   peercache__ownership__init
-                     (Peercache__Ownership         *message)
+void   peercache__slots_since__init
+                     (Peercache__SlotsSince         *message)
 {
-  static const Peercache__Ownership init_value = PEERCACHE__OWNERSHIP__INIT;
+  static const Peercache__SlotsSince init_value = PEERCACHE__SLOTS_SINCE__INIT;
   *message = init_value;
 }
-void   peercache__cache_floor__init
-                     (Peercache__CacheFloor         *message)
+void   peercache__cache_watermark__init
+                     (Peercache__CacheWatermark         *message)
 {
-  static const Peercache__CacheFloor init_value = PEERCACHE__CACHE_FLOOR__INIT;
+  static const Peercache__CacheWatermark init_value = PEERCACHE__CACHE_WATERMARK__INIT;
   *message = init_value;
 }
 void   peercache__pull__init
@@ -85,10 +85,10 @@ void   peercache__pull__init
   static const Peercache__Pull init_value = PEERCACHE__PULL__INIT;
   *message = init_value;
 }
-void   peercache__page__init
-                     (Peercache__Page         *message)
+void   peercache__transfer_batch__init
+                     (Peercache__TransferBatch         *message)
 {
-  static const Peercache__Page init_value = PEERCACHE__PAGE__INIT;
+  static const Peercache__TransferBatch init_value = PEERCACHE__TRANSFER_BATCH__INIT;
   *message = init_value;
 }
 void   peercache__bucket__init
@@ -127,10 +127,10 @@ void   peercache__open_list__init
   static const Peercache__OpenList init_value = PEERCACHE__OPEN_LIST__INIT;
   *message = init_value;
 }
-void   peercache__seal_answer__init
-                     (Peercache__SealAnswer         *message)
+void   peercache__seal_response__init
+                     (Peercache__SealResponse         *message)
 {
-  static const Peercache__SealAnswer init_value = PEERCACHE__SEAL_ANSWER__INIT;
+  static const Peercache__SealResponse init_value = PEERCACHE__SEAL_RESPONSE__INIT;
   *message = init_value;
 }
 void   peercache__caches__init
@@ -290,8 +290,8 @@ static const ProtobufCFieldDescriptor peercache__peer_frame__field_descriptors[1
     10,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_UINT32,
-    offsetof(Peercache__PeerFrame, n_chunks_taken),
-    offsetof(Peercache__PeerFrame, chunks_taken),
+    offsetof(Peercache__PeerFrame, n_chunks_acknowledged),
+    offsetof(Peercache__PeerFrame, chunks_acknowledged),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -475,7 +475,7 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Request, type),
+    offsetof(Peercache__Request, fingerprint),
     NULL,
     NULL,
     0,             /* flags */
@@ -583,7 +583,7 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Request, scheme),
+    offsetof(Peercache__Request, quorum_code),
     NULL,
     NULL,
     0,             /* flags */
@@ -607,7 +607,7 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Request, guard_clock),
+    offsetof(Peercache__Request, expected_clock),
     NULL,
     NULL,
     0,             /* flags */
@@ -619,7 +619,7 @@ static const ProtobufCFieldDescriptor peercache__request__field_descriptors[19] 
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Request, guard_origin),
+    offsetof(Peercache__Request, expected_origin),
     NULL,
     NULL,
     0,             /* flags */
@@ -787,7 +787,7 @@ static const ProtobufCFieldDescriptor peercache__response__field_descriptors[16]
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Response, near),
+    offsetof(Peercache__Response, near_number),
     NULL,
     NULL,
     0,             /* flags */
@@ -799,7 +799,7 @@ static const ProtobufCFieldDescriptor peercache__response__field_descriptors[16]
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Response, copied_through),
+    offsetof(Peercache__Response, replicated_through),
     NULL,
     NULL,
     0,             /* flags */
@@ -1054,7 +1054,7 @@ static const ProtobufCFieldDescriptor peercache__gossip__field_descriptors[14] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Gossip, wants_reply),
+    offsetof(Peercache__Gossip, is_complete),
     NULL,
     NULL,
     0,             /* flags */
@@ -1446,7 +1446,7 @@ const ProtobufCMessageDescriptor peercache__member__descriptor =
   (ProtobufCMessageInit) peercache__member__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__claim__field_descriptors[2] =
+static const ProtobufCFieldDescriptor peercache__slot_report_request__field_descriptors[2] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1454,7 +1454,7 @@ static const ProtobufCFieldDescriptor peercache__claim__field_descriptors[2] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Claim, slots),
+    offsetof(Peercache__SlotReportRequest, slots),
     NULL,
     NULL,
     0,             /* flags */
@@ -1466,40 +1466,40 @@ static const ProtobufCFieldDescriptor peercache__claim__field_descriptors[2] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Claim, missed),
+    offsetof(Peercache__SlotReportRequest, missed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__claim__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__slot_report_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor peercache__claim__descriptor =
+const ProtobufCMessageDescriptor peercache__slot_report_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__Claim),
+  sizeof(Peercache__SlotReportRequest),
   2,
-  peercache__claim__field_descriptors,
+  peercache__slot_report_request__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__claim__number_ranges,
-  (ProtobufCMessageInit) peercache__claim__init,
+  1,  peercache__slot_report_request__number_ranges,
+  (ProtobufCMessageInit) peercache__slot_report_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__claim_answer__field_descriptors[2] =
+static const ProtobufCFieldDescriptor peercache__slot_report_response__field_descriptors[2] =
 {
   {
     NULL, /* CODE_SIZE */
     4,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__ClaimAnswer, n_floors),
-    offsetof(Peercache__ClaimAnswer, floors),
-    &peercache__cache_floor__descriptor,
+    offsetof(Peercache__SlotReportResponse, n_clear_watermarks),
+    offsetof(Peercache__SlotReportResponse, clear_watermarks),
+    &peercache__cache_watermark__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1510,32 +1510,32 @@ static const ProtobufCFieldDescriptor peercache__claim_answer__field_descriptors
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__ClaimAnswer, report),
+    offsetof(Peercache__SlotReportResponse, report),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__claim_answer__number_ranges[2 + 1] =
+static const ProtobufCIntRange peercache__slot_report_response__number_ranges[2 + 1] =
 {
   { 4, 0 },
   { 50, 1 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor peercache__claim_answer__descriptor =
+const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__ClaimAnswer),
+  sizeof(Peercache__SlotReportResponse),
   2,
-  peercache__claim_answer__field_descriptors,
+  peercache__slot_report_response__field_descriptors,
   NULL, /* CODE_SIZE */
-  2,  peercache__claim_answer__number_ranges,
-  (ProtobufCMessageInit) peercache__claim_answer__init,
+  2,  peercache__slot_report_response__number_ranges,
+  (ProtobufCMessageInit) peercache__slot_report_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__ownership__field_descriptors[2] =
+static const ProtobufCFieldDescriptor peercache__slots_since__field_descriptors[2] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1543,7 +1543,7 @@ static const ProtobufCFieldDescriptor peercache__ownership__field_descriptors[2]
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Ownership, since),
+    offsetof(Peercache__SlotsSince, since),
     NULL,
     NULL,
     0,             /* flags */
@@ -1555,31 +1555,31 @@ static const ProtobufCFieldDescriptor peercache__ownership__field_descriptors[2]
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Ownership, slots),
+    offsetof(Peercache__SlotsSince, slots),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__ownership__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__slots_since__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor peercache__ownership__descriptor =
+const ProtobufCMessageDescriptor peercache__slots_since__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__Ownership),
+  sizeof(Peercache__SlotsSince),
   2,
-  peercache__ownership__field_descriptors,
+  peercache__slots_since__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__ownership__number_ranges,
-  (ProtobufCMessageInit) peercache__ownership__init,
+  1,  peercache__slots_since__number_ranges,
+  (ProtobufCMessageInit) peercache__slots_since__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__cache_floor__field_descriptors[3] =
+static const ProtobufCFieldDescriptor peercache__cache_watermark__field_descriptors[3] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -1587,7 +1587,7 @@ static const ProtobufCFieldDescriptor peercache__cache_floor__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__CacheFloor, cache),
+    offsetof(Peercache__CacheWatermark, cache),
     NULL,
     NULL,
     0,             /* flags */
@@ -1599,7 +1599,7 @@ static const ProtobufCFieldDescriptor peercache__cache_floor__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__CacheFloor, clock),
+    offsetof(Peercache__CacheWatermark, clock),
     NULL,
     NULL,
     0,             /* flags */
@@ -1611,28 +1611,28 @@ static const ProtobufCFieldDescriptor peercache__cache_floor__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__CacheFloor, origin),
+    offsetof(Peercache__CacheWatermark, origin),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__cache_floor__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__cache_watermark__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor peercache__cache_floor__descriptor =
+const ProtobufCMessageDescriptor peercache__cache_watermark__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__CacheFloor),
+  sizeof(Peercache__CacheWatermark),
   3,
-  peercache__cache_floor__field_descriptors,
+  peercache__cache_watermark__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__cache_floor__number_ranges,
-  (ProtobufCMessageInit) peercache__cache_floor__init,
+  1,  peercache__cache_watermark__number_ranges,
+  (ProtobufCMessageInit) peercache__cache_watermark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__pull__field_descriptors[3] =
@@ -1691,15 +1691,15 @@ const ProtobufCMessageDescriptor peercache__pull__descriptor =
   (ProtobufCMessageInit) peercache__pull__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
+static const ProtobufCFieldDescriptor peercache__transfer_batch__field_descriptors[5] =
 {
   {
     NULL, /* CODE_SIZE */
     1,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    offsetof(Peercache__Page, n_caches),
-    offsetof(Peercache__Page, caches),
+    offsetof(Peercache__TransferBatch, n_caches),
+    offsetof(Peercache__TransferBatch, caches),
     NULL,
     NULL,
     0,             /* flags */
@@ -1710,8 +1710,8 @@ static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
     2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__Page, n_buckets),
-    offsetof(Peercache__Page, buckets),
+    offsetof(Peercache__TransferBatch, n_buckets),
+    offsetof(Peercache__TransferBatch, buckets),
     &peercache__bucket__descriptor,
     NULL,
     0,             /* flags */
@@ -1723,7 +1723,7 @@ static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Page, slots),
+    offsetof(Peercache__TransferBatch, slots),
     NULL,
     NULL,
     0,             /* flags */
@@ -1735,7 +1735,7 @@ static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Page, next),
+    offsetof(Peercache__TransferBatch, next),
     NULL,
     NULL,
     0,             /* flags */
@@ -1746,29 +1746,29 @@ static const ProtobufCFieldDescriptor peercache__page__field_descriptors[5] =
     5,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__Page, n_watermarks),
-    offsetof(Peercache__Page, watermarks),
-    &peercache__cache_floor__descriptor,
+    offsetof(Peercache__TransferBatch, n_watermarks),
+    offsetof(Peercache__TransferBatch, watermarks),
+    &peercache__cache_watermark__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__page__number_ranges[1 + 1] =
+static const ProtobufCIntRange peercache__transfer_batch__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 5 }
 };
-const ProtobufCMessageDescriptor peercache__page__descriptor =
+const ProtobufCMessageDescriptor peercache__transfer_batch__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__Page),
+  sizeof(Peercache__TransferBatch),
   5,
-  peercache__page__field_descriptors,
+  peercache__transfer_batch__field_descriptors,
   NULL, /* CODE_SIZE */
-  1,  peercache__page__number_ranges,
-  (ProtobufCMessageInit) peercache__page__init,
+  1,  peercache__transfer_batch__number_ranges,
+  (ProtobufCMessageInit) peercache__transfer_batch__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__bucket__field_descriptors[5] =
@@ -1791,7 +1791,7 @@ static const ProtobufCFieldDescriptor peercache__bucket__field_descriptors[5] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Bucket, floor_clock),
+    offsetof(Peercache__Bucket, watermark_clock),
     NULL,
     NULL,
     0,             /* flags */
@@ -1803,7 +1803,7 @@ static const ProtobufCFieldDescriptor peercache__bucket__field_descriptors[5] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Bucket, floor_origin),
+    offsetof(Peercache__Bucket, watermark_origin),
     NULL,
     NULL,
     0,             /* flags */
@@ -1826,8 +1826,8 @@ static const ProtobufCFieldDescriptor peercache__bucket__field_descriptors[5] =
     5,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__Bucket, n_gathered),
-    offsetof(Peercache__Bucket, gathered),
+    offsetof(Peercache__Bucket, n_cache_watermarks),
+    offsetof(Peercache__Bucket, cache_watermarks),
     &peercache__entry__descriptor,
     NULL,
     0,             /* flags */
@@ -2011,8 +2011,8 @@ static const ProtobufCFieldDescriptor peercache__compare__field_descriptors[4] =
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_FIXED64,
-    offsetof(Peercache__Compare, n_floor_clocks),
-    offsetof(Peercache__Compare, floor_clocks),
+    offsetof(Peercache__Compare, n_watermark_clocks),
+    offsetof(Peercache__Compare, watermark_clocks),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -2023,8 +2023,8 @@ static const ProtobufCFieldDescriptor peercache__compare__field_descriptors[4] =
     4,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_FIXED32,
-    offsetof(Peercache__Compare, n_floor_origins),
-    offsetof(Peercache__Compare, floor_origins),
+    offsetof(Peercache__Compare, n_watermark_origins),
+    offsetof(Peercache__Compare, watermark_origins),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -2228,7 +2228,7 @@ static const ProtobufCFieldDescriptor peercache__open_list__field_descriptors[7]
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__OpenList, entered),
+    offsetof(Peercache__OpenList, adopted_at),
     NULL,
     NULL,
     0,             /* flags */
@@ -2251,8 +2251,8 @@ static const ProtobufCFieldDescriptor peercache__open_list__field_descriptors[7]
     6,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_FIXED64,
-    offsetof(Peercache__OpenList, n_voted),
-    offsetof(Peercache__OpenList, voted),
+    offsetof(Peercache__OpenList, n_voted_placements),
+    offsetof(Peercache__OpenList, voted_placements),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -2263,8 +2263,8 @@ static const ProtobufCFieldDescriptor peercache__open_list__field_descriptors[7]
     7,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_FIXED64,
-    offsetof(Peercache__OpenList, n_closers),
-    offsetof(Peercache__OpenList, closers),
+    offsetof(Peercache__OpenList, n_closing_placements),
+    offsetof(Peercache__OpenList, closing_placements),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
@@ -2315,7 +2315,7 @@ const ProtobufCMessageDescriptor peercache__open_list__descriptor =
   (ProtobufCMessageInit) peercache__open_list__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[8] =
+static const ProtobufCFieldDescriptor peercache__seal_response__field_descriptors[8] =
 {
   {
     NULL, /* CODE_SIZE */
@@ -2323,7 +2323,7 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__SealAnswer, voting),
+    offsetof(Peercache__SealResponse, voting),
     NULL,
     NULL,
     0,             /* flags */
@@ -2334,8 +2334,8 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     2,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__SealAnswer, n_lists),
-    offsetof(Peercache__SealAnswer, lists),
+    offsetof(Peercache__SealResponse, n_lists),
+    offsetof(Peercache__SealResponse, lists),
     &peercache__open_list__descriptor,
     NULL,
     0,             /* flags */
@@ -2346,9 +2346,9 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__SealAnswer, n_forgotten),
-    offsetof(Peercache__SealAnswer, forgotten),
-    &peercache__ownership__descriptor,
+    offsetof(Peercache__SealResponse, n_discard_times),
+    offsetof(Peercache__SealResponse, discard_times),
+    &peercache__slots_since__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2359,7 +2359,7 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__SealAnswer, founded),
+    offsetof(Peercache__SealResponse, previously_voted),
     NULL,
     NULL,
     0,             /* flags */
@@ -2370,9 +2370,9 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     5,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Peercache__SealAnswer, n_floors),
-    offsetof(Peercache__SealAnswer, floors),
-    &peercache__cache_floor__descriptor,
+    offsetof(Peercache__SealResponse, n_clear_watermarks),
+    offsetof(Peercache__SealResponse, clear_watermarks),
+    &peercache__cache_watermark__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2383,7 +2383,7 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__SealAnswer, founding),
+    offsetof(Peercache__SealResponse, bootstrapped),
     NULL,
     NULL,
     0,             /* flags */
@@ -2395,7 +2395,7 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Peercache__SealAnswer, empty),
+    offsetof(Peercache__SealResponse, empty),
     NULL,
     NULL,
     0,             /* flags */
@@ -2407,29 +2407,29 @@ static const ProtobufCFieldDescriptor peercache__seal_answer__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__SealAnswer, since),
+    offsetof(Peercache__SealResponse, since),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const ProtobufCIntRange peercache__seal_answer__number_ranges[2 + 1] =
+static const ProtobufCIntRange peercache__seal_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 8, 6 },
   { 0, 8 }
 };
-const ProtobufCMessageDescriptor peercache__seal_answer__descriptor =
+const ProtobufCMessageDescriptor peercache__seal_response__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
   NULL,NULL,NULL,NULL, /* CODE_SIZE */
-  sizeof(Peercache__SealAnswer),
+  sizeof(Peercache__SealResponse),
   8,
-  peercache__seal_answer__field_descriptors,
+  peercache__seal_response__field_descriptors,
   NULL, /* CODE_SIZE */
-  2,  peercache__seal_answer__number_ranges,
-  (ProtobufCMessageInit) peercache__seal_answer__init,
+  2,  peercache__seal_response__number_ranges,
+  (ProtobufCMessageInit) peercache__seal_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor peercache__caches__field_descriptors[1] =
@@ -2484,7 +2484,7 @@ static const ProtobufCFieldDescriptor peercache__cache__field_descriptors[15] =
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED32,
     0,   /* quantifier_offset */
-    offsetof(Peercache__Cache, type),
+    offsetof(Peercache__Cache, fingerprint),
     NULL,
     NULL,
     0,             /* flags */
@@ -2910,7 +2910,7 @@ static const ProtobufCFieldDescriptor peercache__near_removals__field_descriptor
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Peercache__NearRemovals, cleared),
+    offsetof(Peercache__NearRemovals, cleared_through),
     NULL,
     NULL,
     0,             /* flags */

@@ -114,7 +114,7 @@ extension ByteCache {
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
                         let message = untyped.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
-                        case .rejected(.overtaken), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
+                        case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
                             return false
                         default:
                             return true

@@ -29,7 +29,7 @@ struct LockServer: Plugin {
         case .validate(let stamp):
             guard let (request, keys) = accept(message, isForOwner: true, isStrict: false) else { break }
             message.reply.send(
-                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .rejected(.overtaken)
+                keys.allSatisfy { OwnerLocks(cache: request.cache).isUnchanged($0, since: stamp) } ? .ok : .rejected(.conflict)
             )
         default:
             return false

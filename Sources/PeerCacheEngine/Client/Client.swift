@@ -369,7 +369,7 @@ extension PrimaryBackupCache {
             return .done(versioned.found)
         case .noLoader:
             return .done(nil)  // The owner does not know the cache, so it has stored nothing.
-        case .rejected(.overtaken):
+        case .rejected(.conflict):
             return .failed(.conflict)
         case .notOwner(let placement):
             return .failed(client.refused(under: placement, by: owner, routing))

@@ -138,7 +138,7 @@ extension PrimaryBackupCache {
         switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
         case .versionedValue(let seen):
             versioned = seen
-        case .rejected(.overtaken):
+        case .rejected(.conflict):
             return conflict()
         case .notOwner(let placement):
             return .failed(client.refused(under: placement, by: owner, routing), notServingError)
@@ -167,7 +167,7 @@ extension PrimaryBackupCache {
             acknowledged(key, stamp, by: owner)
         case .superseded(let stamp):
             cache.dropNear(key, below: stamp)
-        case .rejected(.overtaken), .rejected(.tooLate):
+        case .rejected(.conflict), .rejected(.tooLate):
             return conflict()
         case .notOwner(let placement):
             return .failed(client.refused(under: placement, by: owner, routing), notServingError)

@@ -1,6 +1,6 @@
 /// Records which caches are built from which other caches (`protocol.md, "Dependencies"`).
 ///
-/// A peer learns a dependency from its own registration or from another peer's `introduce` request. A process can therefore write to an
+/// A peer learns a dependency from its own registration or from another peer's announcement. A process can therefore write to an
 /// input cache without having registered the dependent cache. A dependency is never forgotten, because derived values can outlast the peer
 /// that declared it.
 package final class DependencyGraph: Sendable {

@@ -1,6 +1,6 @@
 /// Links each cache to the cache that it replaces (`CacheOptions.replaces`), so that an invalidation of either applies to both.
 ///
-/// A peer learns a link from its own registration or from another peer's `introduce` request. An instance that runs an older build can
+/// A peer learns a link from its own registration or from another peer's announcement. An instance that runs an older build can
 /// therefore invalidate the new cache, even though its own code does not register that cache.
 package final class CacheLinks: Sendable {
     private struct Link {

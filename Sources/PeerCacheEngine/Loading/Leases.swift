@@ -294,7 +294,7 @@ extension CacheRequest {
         let reply = reply
         let end = LoadLease.Outcome(outcome, message)
         guard let loads = callers.removeLease(number, of: cache, reply.connection) else {
-            return reply.reject(.forgotten)
+            return reply.reject(.discarded)
         }
         if end.isAbandoned {
             loads.abandon(number)
@@ -310,7 +310,7 @@ extension CacheRequest {
             reply.send(.value(found))
         }
         if !isDelivered {
-            reply.reject(.forgotten)
+            reply.reject(.discarded)
         }
     }
 }

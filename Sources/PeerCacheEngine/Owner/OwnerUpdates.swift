@@ -5,7 +5,7 @@ extension KeyOwner {
         let reply = request.reply
         let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !cache.updateQueue.isIdle)
         let outcome = read(request.hash, cluster.routing) {
-            !needsUpdateLock && request.respondWithStoredValue(else: .overtaken) ? () : nil
+            !needsUpdateLock && request.respondWithStoredValue(else: .conflict) ? () : nil
         }
         switch outcome {
         case .takingOver:
@@ -44,7 +44,7 @@ extension KeyOwner {
         let received = Content(request.message.content)
         guard let content = inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp) else {
             cache.updateQueue.release(key.bytes, versioned.updateLock)
-            return reply.reject(.overtaken)
+            return reply.reject(.conflict)
         }
         let write = Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
         guard isWaitingForRenewal(key, lockedBy: versioned.updateLock) else {

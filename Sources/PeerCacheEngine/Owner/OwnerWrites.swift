@@ -97,7 +97,7 @@ extension KeyOwner {
             case .tooLate:
                 .tooLate
             case .conflict:
-                .overtaken
+                .conflict
             case .refuse:
                 .notOwner
             }

@@ -67,7 +67,7 @@ extension Replicator {
     ) async -> ReplicaMachine.Response {
         let request = Request.pull(isTakeover: true, allowsExpired: true, since: since, placement: placement)
         let response = await cluster.call(other, Message(request, body: PayloadEncoder.pull(pull)), timeout: Self.transferTimeout)
-        if case .rejected(.notHolder) = response {
+        if case .rejected(.notReplica) = response {
             return .noCopy
         }
         if case .notOwner = response {

@@ -41,7 +41,7 @@ extension Replicator {
                         return reply.send(cluster.notOwner)
                     }
                     if part.slots.isEmpty {
-                        return reply.reject(.notHolder)
+                        return reply.reject(.notReplica)
                     }
                     send(part, reply, withExpired: withExpired, since: since) { sendable()?.slots.count ?? 0 >= part.slots.count }
                 }
@@ -56,7 +56,7 @@ extension Replicator {
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
         guard let batch = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else {
-            return reply.reject(.notHolder)
+            return reply.reject(.notReplica)
         }
         reply.send(isValid() ? .body(ByteBuffer(bytes: batch)) : .rejected(.overloaded))
     }

@@ -77,7 +77,7 @@ package struct CacheRequest {
     /// Responds with a miss and the key's latest known stamp. Rejects the request if that stamp is lost because the slot was released.
     package func respondWithMiss() {
         guard cache.keyHolder.hasSlot(hash) else {
-            return reply.reject(.notHolder)
+            return reply.reject(.notReplica)
         }
         reply.send(.absent(known: cache.latestKnownStamp(view), ttlMilliseconds: cache.cachedAbsenceTTL(key)))
     }

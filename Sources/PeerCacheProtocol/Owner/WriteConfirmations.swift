@@ -18,7 +18,7 @@ package struct WriteConfirmations: Sendable {
                 switch status {
                 case .ok, .superseded:
                     .confirmed
-                case .forgotten:
+                case .discarded:
                     needsEntry() ? .unconfirmed : .confirmed
                 // A deploy is adding this cache, and the replica has not registered it yet.
                 case .noLoader:
@@ -59,9 +59,9 @@ extension ResponseStatus {
             case .superseded:
                 .superseded
             case .discarded:
-                .forgotten
+                .discarded
             case .notReplica:
-                .notHolder
+                .notReplica
             case .aborted:
                 .tooLate
             }

@@ -85,7 +85,7 @@ extension SlotReport {
         }
     }
 
-    /// The encoded report. The format is described at `ClaimAnswer.report` in `peer.proto`.
+    /// The encoded report. The format is described at `SlotReportResponse.report` in `peer.proto`.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
         bytes.append(littleEndian: origin)

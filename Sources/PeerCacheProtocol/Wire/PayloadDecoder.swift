@@ -34,7 +34,7 @@ package enum PayloadDecoder {
         _ bytes: UnsafeRawBufferPointer,
         _ body: (Bucket, [UnsafeRawBufferPointer]) -> Void
     ) throws(WireError) -> (slots: Int, next: Int) {
-        try unpack(bytes, peercache__page__init) { message throws(WireError) in
+        try unpack(bytes, peercache__transfer_batch__init) { message throws(WireError) in
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
             let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
@@ -44,9 +44,11 @@ package enum PayloadDecoder {
             }
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
                 guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
-                let watermark = Stamp(clock: raw.floor_clock, origin: raw.floor_origin)
+                let watermark = Stamp(clock: raw.watermark_clock, origin: raw.watermark_origin)
                 let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
-                let perCache = try WireDecoder.elements(raw.gathered, raw.n_gathered).map(decode).map { ($0.cache, $0.stamp) }
+                let perCache = try WireDecoder.elements(raw.cache_watermarks, raw.n_cache_watermarks).map(decode).map {
+                    ($0.cache, $0.stamp)
+                }
                 let bucket = Bucket(index: index, watermark: watermark, entries: entries, cacheWatermarks: perCache, watermarks: watermarks)
                 body(bucket, cacheNames)
             }
@@ -82,7 +84,9 @@ package enum PayloadDecoder {
     }
 
     package static func reportRequest(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> (slots: SlotSet, isMissed: Bool) {
-        try unpack(bytes, peercache__claim__init) { message throws(WireError) in (try slots(message.slots), message.missed != 0) }
+        try unpack(bytes, peercache__slot_report_request__init) { message throws(WireError) in
+            (try slots(message.slots), message.missed != 0)
+        }
     }
 
     /// Decodes a report response. It calls `clearWatermark` for each cache that was cleared.
@@ -90,14 +94,14 @@ package enum PayloadDecoder {
         _ bytes: UnsafeRawBufferPointer,
         clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) -> SlotReport {
-        try unpack(bytes, peercache__claim_answer__init) { message throws(WireError) in
-            try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
+        try unpack(bytes, peercache__slot_report_response__init) { message throws(WireError) in
+            try cacheWatermarks(message.clear_watermarks, message.n_clear_watermarks, clearWatermark)
             return try SlotReport(UnsafeRawBufferPointer(message.report))
         }
     }
 
     static func times(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__Ownership>?>?,
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__SlotsSince>?>?,
         _ count: Int
     ) throws(WireError) -> [SlotsSince] {
         guard count <= SlotsSince.countMax else { throw .tooManyItems }
@@ -107,7 +111,7 @@ package enum PayloadDecoder {
     }
 
     static func cacheWatermarks(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheFloor>?>?,
+        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheWatermark>?>?,
         _ count: Int,
         _ body: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) {
@@ -132,15 +136,15 @@ package enum PayloadDecoder {
     package static func compare(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketSummary] {
         try unpack(bytes, peercache__compare__init) { message throws(WireError) in
             let count = message.n_buckets
-            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_floor_clocks == count,
-                message.n_floor_origins == count
+            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_watermark_clocks == count,
+                message.n_watermark_origins == count
             else { throw .tooManyItems }
             return try (0..<count).map { position throws(WireError) in
                 guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
                 let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
                 return BucketSummary(
                     index: index,
-                    watermark: Stamp(clock: message.floor_clocks[position], origin: message.floor_origins[position]),
+                    watermark: Stamp(clock: message.watermark_clocks[position], origin: message.watermark_origins[position]),
                     digest: BucketDigest(
                         newestUnit: words[BucketDigest.units + 1],
                         cells: Array(words.prefix(BucketDigest.units)),

@@ -14,31 +14,31 @@ package enum PayloadEncoder {
     }
 
     package static func reportRequest(_ slots: SlotSet, isMissed: Bool = false) -> [UInt8] {
-        packed(peercache__claim__init) { message, arena in
+        packed(peercache__slot_report_request__init) { message, arena in
             message.missed = isMissed ? 1 : 0
             message.slots = arena.data(slots.bytes)
         }
     }
 
     package static func reportResponse(_ report: SlotReport, clearWatermarks: [(cache: [UInt8], stamp: Stamp)]) -> [UInt8] {
-        packed(peercache__claim_answer__init) { message, arena in
-            (message.n_floors, message.floors) = arena.messages(cacheWatermarks(clearWatermarks, arena))
+        packed(peercache__slot_report_response__init) { message, arena in
+            (message.n_clear_watermarks, message.clear_watermarks) = arena.messages(cacheWatermarks(clearWatermarks, arena))
             message.report = arena.data(report.bytes)
         }
     }
 
-    static func ownerships(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__Ownership] {
+    static func ownerships(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__SlotsSince] {
         times.map { time in
-            var message = empty(peercache__ownership__init)
+            var message = empty(peercache__slots_since__init)
             message.since = time.since
             message.slots = arena.data(time.slots.bytes)
             return message
         }
     }
 
-    static func cacheWatermarks(_ watermarks: [(cache: [UInt8], stamp: Stamp)], _ arena: BumpArena) -> [Peercache__CacheFloor] {
+    static func cacheWatermarks(_ watermarks: [(cache: [UInt8], stamp: Stamp)], _ arena: BumpArena) -> [Peercache__CacheWatermark] {
         watermarks.map { cache, watermark in
-            var message = empty(peercache__cache_floor__init)
+            var message = empty(peercache__cache_watermark__init)
             message.cache = arena.data(cache)
             message.clock = watermark.clock
             message.origin = watermark.origin
@@ -51,8 +51,8 @@ package enum PayloadEncoder {
             let words = summaries.flatMap { $0.digest.cells + [$0.digest.older, $0.digest.newestUnit] }
             (message.n_buckets, message.buckets) = arena.repeated(summaries.map { UInt32($0.index.index) })
             (message.n_words, message.words) = arena.repeated(words)
-            (message.n_floor_clocks, message.floor_clocks) = arena.repeated(summaries.map(\.watermark.clock))
-            (message.n_floor_origins, message.floor_origins) = arena.repeated(summaries.map(\.watermark.origin))
+            (message.n_watermark_clocks, message.watermark_clocks) = arena.repeated(summaries.map(\.watermark.clock))
+            (message.n_watermark_origins, message.watermark_origins) = arena.repeated(summaries.map(\.watermark.origin))
         }
     }
 

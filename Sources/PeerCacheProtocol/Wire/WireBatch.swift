@@ -123,10 +123,10 @@ package struct BatchBuilder: ~Copyable {
         let perCache = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
-        message.floor_clock = watermark.clock
-        message.floor_origin = watermark.origin
+        message.watermark_clock = watermark.clock
+        message.watermark_origin = watermark.origin
         (message.n_entries, message.entries) = arena.messages(entries)
-        (message.n_gathered, message.gathered) = arena.messages(perCache)
+        (message.n_cache_watermarks, message.cache_watermarks) = arena.messages(perCache)
         WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
         entryCount += entries.count + perCache.count
         entries.removeAll(keepingCapacity: true)
@@ -141,7 +141,7 @@ package struct BatchBuilder: ~Copyable {
     ///   - watermarks: Per-cache watermarks. The receiver uses the lower of a cache's watermark and the bucket's watermark.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
-        let head = PayloadEncoder.packed(peercache__page__init) { [cacheNames] page, arena in
+        let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] page, arena in
             page.slots = UInt32(slots)
             page.next = UInt32(next)
             (page.n_caches, page.caches) = arena.repeated(cacheNames.map { arena.data($0) })

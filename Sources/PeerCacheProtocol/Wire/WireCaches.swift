@@ -1,7 +1,7 @@
 internal import CPeerCacheProtobuf
 internal import CPeerCacheWire
 
-/// Describes a primary-backup cache in an `introduce` request. The description lets a peer store values for a cache it has not registered.
+/// Describes a primary-backup cache in an `announceCaches` request. The description lets a peer store values for a cache it has not registered.
 package struct WireCache: Hashable, Sendable {
     /// The cache's name, in UTF-8.
     package var name: [UInt8]
@@ -64,7 +64,7 @@ package struct HostOptions: Hashable, Sendable {
     }
 }
 
-/// Encodes and decodes the payload of an `introduce` request.
+/// Encodes and decodes the payload of an `announceCaches` request.
 package enum WireCaches {
     /// The maximum number of caches per request.
     package static let countMax = 512
@@ -78,7 +78,7 @@ package enum WireCaches {
     private static func encode(_ cache: WireCache, _ arena: BumpArena) -> Peercache__Cache {
         var message = empty(peercache__cache__init)
         message.name = arena.data(cache.name)
-        message.type = cache.type
+        message.fingerprint = cache.type
         message.replaces = arena.data(cache.replaces)
         (message.n_inputs, message.inputs) = arena.repeated(cache.inputs.map { arena.data($0) })
         message.copies = UInt32(clamping: cache.copies)
@@ -104,7 +104,7 @@ package enum WireCaches {
                 guard raw.n_inputs <= WireCache.inputsMax else { throw .tooManyItems }
                 var cache = WireCache(
                     name: Array(try WireDecoder.cacheName(raw.name)),
-                    type: raw.type,
+                    type: raw.fingerprint,
                     copies: Int(raw.copies),
                     ackedBy: Int(raw.acked_by),
                     nearMilliseconds: raw.near_ms,

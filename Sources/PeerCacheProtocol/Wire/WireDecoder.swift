@@ -36,7 +36,7 @@ package final class WireDecoder {
         guard let message = arena.unpack(frame, peercache__peer_frame__init) else { throw .undecodable }
         for count in [
             message.n_requests, message.n_responses, message.n_chunks, message.n_gossip, message.n_cancels, message.n_invalidations,
-            message.n_chunks_taken,
+            message.n_chunks_acknowledged,
         ]
         where count > WireLimits.itemsMax {
             throw .tooManyItems
@@ -62,7 +62,7 @@ package final class WireDecoder {
         for chunk in Self.elements(message.chunks, message.n_chunks) {
             body(.chunk(id: chunk.id, isResponse: chunk.response != 0, bytes: UnsafeRawBufferPointer(chunk.bytes)))
         }
-        for count in UnsafeBufferPointer(start: message.chunks_taken, count: message.n_chunks_taken) {
+        for count in UnsafeBufferPointer(start: message.chunks_acknowledged, count: message.n_chunks_acknowledged) {
             body(.chunksAcknowledged(chunks: Int(count)))
         }
         for id in UnsafeBufferPointer(start: message.cancels, count: message.n_cancels) {
@@ -93,7 +93,7 @@ package final class WireDecoder {
         var request = WireRequest(kind: kind, cache: try cacheName(message.cache))
         request.id = message.id
         request.deadlineMilliseconds = message.deadline_ms
-        request.type = message.type
+        request.fingerprint = message.fingerprint
         request.key = try key(message.key)
         request.value = UnsafeRawBufferPointer(message.value)
         request.ttlMilliseconds = ttl(message.ttl_ms)
@@ -104,8 +104,8 @@ package final class WireDecoder {
         request.lease = message.lease
         // Commit 2917800d repeats the lease in `placement`, in both requests and responses.
         request.placement = request.lease == 0 ? message.placement : 0
-        request.quorumCode = message.scheme
-        request.expectedStamp = Stamp(clock: message.guard_clock, origin: message.guard_origin)
+        request.quorumCode = message.quorum_code
+        request.expectedStamp = Stamp(clock: message.expected_clock, origin: message.expected_origin)
         if message.trace.len <= WireLimits.traceBytesMax {
             request.trace = UnsafeRawBufferPointer(message.trace)
         }
@@ -124,9 +124,9 @@ package final class WireDecoder {
         response.message = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(message.message).prefix(WireLimits.messageBytesMax))
         response.lease = message.lease
         response.placement = response.lease == 0 ? message.placement : 0
-        response.near = message.near
+        response.nearNumber = message.near_number
         response.sourceVersion = message.source_version
-        response.replicatedThrough = message.copied_through
+        response.replicatedThrough = message.replicated_through
         response.miss = WireMiss(rawValue: message.miss)
         response.isExpired = message.expired != 0
         response.tags = try tags(message.tags)

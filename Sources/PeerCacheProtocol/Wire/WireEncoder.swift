@@ -29,7 +29,7 @@ package enum WireEncoder {
         message.kind = request.kind.rawValue
         message.deadline_ms = request.deadlineMilliseconds
         message.cache = .init(request.cache)
-        message.type = request.type
+        message.fingerprint = request.fingerprint
         message.key = .init(request.key)
         message.value = .init(request.value)
         message.ttl_ms = encoded(request.ttlMilliseconds)
@@ -39,10 +39,10 @@ package enum WireEncoder {
         message.chunked = request.chunkedBytes
         message.lease = request.lease
         message.placement = request.placement
-        message.scheme = request.quorumCode
+        message.quorum_code = request.quorumCode
         message.trace = .init(request.trace)
-        message.guard_clock = request.expectedStamp.clock
-        message.guard_origin = request.expectedStamp.origin
+        message.expected_clock = request.expectedStamp.clock
+        message.expected_origin = request.expectedStamp.origin
         message.tags = .init(request.tags)
         pack(&message, field: 2, append)
     }
@@ -59,9 +59,9 @@ package enum WireEncoder {
         message.message = .init(response.message)
         message.lease = response.lease
         message.placement = response.placement
-        message.near = response.near
+        message.near_number = response.nearNumber
         message.source_version = response.sourceVersion
-        message.copied_through = response.replicatedThrough
+        message.replicated_through = response.replicatedThrough
         message.miss = response.miss?.rawValue ?? 0
         message.expired = response.isExpired ? 1 : 0
         message.tags = .init(response.tags)

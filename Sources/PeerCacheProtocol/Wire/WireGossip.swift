@@ -75,7 +75,7 @@ extension WireEncoder {
     private static func pack(_ message: inout Peercache__Gossip, _ summary: TableSummary, _ append: Append) {
         message.kind = 11
         message.cutoff = summary.cutoff
-        message.wants_reply = summary.isComplete ? 1 : 0
+        message.is_complete = summary.isComplete ? 1 : 0
         message.id_high = summary.from.high
         message.id_low = summary.from.low
         let words = ([summary.through] + summary.entries.map(\.id)).flatMap { [$0.high, $0.low] }
@@ -165,6 +165,6 @@ extension WireDecoder {
         }
         let from = PeerID(high: message.id_high, low: message.id_low)
         let through = PeerID(high: words[0], low: words[1])
-        return TableSummary(from: from, through: through, entries: entries, isComplete: message.wants_reply != 0, cutoff: message.cutoff)
+        return TableSummary(from: from, through: through, entries: entries, isComplete: message.is_complete != 0, cutoff: message.cutoff)
     }
 }

@@ -3,7 +3,7 @@ internal import CPeerCacheWire
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// The payload of a `keys` request and of its response.
+/// The payload of a `listKeys` request and of its response.
 package struct WireListing: Hashable, Sendable {
     /// In a request, the first bucket to list. In a response, the first bucket that was not listed, or ``BucketIndex/count`` at the end.
     package var next: Int

@@ -51,7 +51,7 @@ package struct WireKeys: Sequence {
     }
 }
 
-/// The payload of a `setMany` request. Each pair has three parts: a key encoded as in ``WireKeys``, the value's length as four
+/// The payload of a `writeMany` request. Each pair has three parts: a key encoded as in ``WireKeys``, the value's length as four
 /// little-endian bytes, and the value. Iteration stops at the first malformed pair.
 package struct WirePairs: Sequence, IteratorProtocol {
     private let bytes: UnsafeRawBufferPointer

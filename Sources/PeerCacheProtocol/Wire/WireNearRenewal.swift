@@ -108,7 +108,7 @@ package struct NearConfirmation: Hashable, Sendable {
                 let clocks = UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks)
                 return Removals(
                     cache: Array(try WireDecoder.cacheName(raw.cache)),
-                    clearedThrough: raw.cleared,
+                    clearedThrough: raw.cleared_through,
                     tags: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
                     isIncomplete: raw.incomplete != 0
                 )
@@ -133,7 +133,7 @@ package struct NearConfirmation: Hashable, Sendable {
                 removals.map { removals in
                     var raw = empty(peercache__near_removals__init)
                     raw.cache = arena.data(removals.cache)
-                    raw.cleared = removals.clearedThrough
+                    raw.cleared_through = removals.clearedThrough
                     (raw.n_tags, raw.tags) = arena.repeated(removals.tags.map(\.tag.rawValue))
                     (raw.n_clocks, raw.clocks) = arena.repeated(removals.tags.map(\.clock))
                     raw.incomplete = removals.isIncomplete ? 1 : 0

@@ -20,25 +20,25 @@ extension PayloadEncoder {
         _ response: SealResponse,
         clearWatermarks: [(cache: [UInt8], stamp: Stamp)]
     ) -> [UInt8] {
-        packed(peercache__seal_answer__init) { message, arena in
+        packed(peercache__seal_response__init) { message, arena in
             message.voting = arena.data(response.voting.bytes)
             message.empty = arena.data(response.empty.bytes)
-            message.founded = arena.data(response.previouslyVoted.bytes)
-            message.founding = arena.data(response.bootstrapped.bytes)
+            message.previously_voted = arena.data(response.previouslyVoted.bytes)
+            message.bootstrapped = arena.data(response.bootstrapped.bytes)
             message.since = response.since
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
-            (message.n_forgotten, message.forgotten) = arena.messages(ownerships(response.discardTimes, arena))
-            (message.n_floors, message.floors) = arena.messages(cacheWatermarks(clearWatermarks, arena))
+            (message.n_discard_times, message.discard_times) = arena.messages(ownerships(response.discardTimes, arena))
+            (message.n_clear_watermarks, message.clear_watermarks) = arena.messages(cacheWatermarks(clearWatermarks, arena))
         }
     }
 
     private static func openList(_ open: OpenList, _ arena: BumpArena) -> Peercache__OpenList {
         var message = empty(peercache__open_list__init)
-        message.entered = open.list.adoptedAt
+        message.adopted_at = open.list.adoptedAt
         message.since = open.list.since
         (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
-        (message.n_voted, message.voted) = arena.repeated(open.list.votedPlacements)
-        (message.n_closers, message.closers) = arena.repeated(open.list.closingPlacements)
+        (message.n_voted_placements, message.voted_placements) = arena.repeated(open.list.votedPlacements)
+        (message.n_closing_placements, message.closing_placements) = arena.repeated(open.list.closingPlacements)
         (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt)
         (message.n_slots, message.slots) = arena.repeated(open.slots.map { UInt32($0.index) })
         return message
@@ -67,14 +67,14 @@ extension PayloadDecoder {
         _ bytes: UnsafeRawBufferPointer,
         clearWatermark: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) -> SealResponse {
-        try unpack(bytes, peercache__seal_answer__init) { message throws(WireError) in
-            try cacheWatermarks(message.floors, message.n_floors, clearWatermark)
+        try unpack(bytes, peercache__seal_response__init) { message throws(WireError) in
+            try cacheWatermarks(message.clear_watermarks, message.n_clear_watermarks, clearWatermark)
             var response = SealResponse(voting: try slots(message.voting), lists: try lists(message.lists, message.n_lists))
-            response.previouslyVoted = try slots(message.founded)
-            response.bootstrapped = try slots(message.founding)
+            response.previouslyVoted = try slots(message.previously_voted)
+            response.bootstrapped = try slots(message.bootstrapped)
             response.empty = try slots(message.empty)
             response.since = message.since
-            response.discardTimes = try times(message.forgotten, message.n_forgotten)
+            response.discardTimes = try times(message.discard_times, message.n_discard_times)
             return response
         }
     }
@@ -86,20 +86,20 @@ extension PayloadDecoder {
         guard count <= listsMax else { throw .tooManyItems }
         return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
             guard raw.n_voters % 2 == 0, (2...2 * Placement.ranksMax).contains(raw.n_voters), raw.n_slots <= Slot.count,
-                max(raw.n_voted, raw.n_voted_at, raw.n_closers) <= VoterList.placementsMax
+                max(raw.n_voted_placements, raw.n_voted_at, raw.n_closing_placements) <= VoterList.placementsMax
             else { throw .tooManyItems }
             let voters = stride(from: 0, to: raw.n_voters, by: 2).map { PeerID(high: raw.voters[$0], low: raw.voters[$0 + 1]) }
-            let voted = Array(UnsafeBufferPointer(start: raw.voted, count: raw.n_voted))
+            let voted = Array(UnsafeBufferPointer(start: raw.voted_placements, count: raw.n_voted_placements))
             // A duplicate would be counted twice toward a quorum.
             guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
             let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
             let list = VoterList(
                 voters: voters,
                 since: raw.since,
-                adoptedAt: raw.entered,
+                adoptedAt: raw.adopted_at,
                 votedPlacements: voted,
                 votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
-                closingPlacements: Array(UnsafeBufferPointer(start: raw.closers, count: raw.n_closers))
+                closingPlacements: Array(UnsafeBufferPointer(start: raw.closing_placements, count: raw.n_closing_placements))
             )
             return OpenList(list: list, slots: slots)
         }

@@ -13,85 +13,163 @@ package enum RequestKind: UInt32, Sendable {
     /// Removes a key. The owner creates the stamp.
     case remove = 4
     /// Replicates a value or tombstone from the owner, with its stamp.
-    case apply = 5
+    case replicate = 5
     /// Returns the receiver's clock reading, which the first round of `removeAll` needs. It also returns the receiver's replication
     /// progress, which the caller's journal needs. The request has no side effects, so it is also used to probe an unresponsive peer.
     case readClock = 6
     /// Raises a cache's watermark to the stamp, in the second round of `removeAll`.
-    case clearCache = 7
+    case clear = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `Claim`. The response is a `ClaimAnswer`.
-    case claim = 9
-    /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `Page`.
+    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `SlotReportRequest`. The response is a `SlotReportResponse`.
+    case slotReport = 9
+    /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `TransferBatch`.
     case pull = 10
     /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
     case compare = 11
-    /// Asks a voter to stop voting under all earlier placements. The payload is a `Seal`, and the response is a `SealAnswer`.
+    /// Asks a voter to stop voting under all earlier placements. The payload is a `Seal`, and the response is a `SealResponse`.
     case seal = 12
     /// Reads a key of a strict cache from one voter. The response counts as a vote only for the placement that the request names.
-    case read = 13
+    case quorumRead = 13
     /// Stores a strict cache's write at one voter. The response counts as a vote only for the placement that the request names.
-    case store = 14
+    case quorumStore = 14
     /// Sends the owner a value that the caller loaded under a lease. The stamp identifies the old value that came with the lease.
-    case fill = 21
+    case endLease = 21
     /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that a former owner acknowledged, but may not have
     /// replicated before it died.
     case removeOlder = 20
     /// Reads a key's entry and latest known stamp from its owner, without loading it.
-    case look = 24
-    /// Sets or removes a key, provided that it has not changed since the caller's `look` request. The `tombstone` flag selects a removal.
-    case change = 25
+    case readForUpdate = 24
+    /// Sets or removes a key, provided that it has not changed since the caller's `readForUpdate` request. The `tombstone` flag selects a removal.
+    case compareAndSet = 25
     /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
-    case keys = 26
+    case listKeys = 26
     /// Announces the sender's caches in a ``WireCaches``. A receiver that has not registered them starts storing and serving their values.
-    case introduce = 28
+    case announceCaches = 28
     /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
     case status = 30
     /// Tells the owner that another region has written a key. The owner removes its value unless the value matches `digest`. A digest of
     /// zero means that the write was a removal. The request works differently if `expectedStamp` is set. The owner then checks that the key
     /// still has that stamp, and if so stores the request's value, if there is one.
-    case outdate = 31
+    case invalidateFromRegion = 31
     /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
-    case outdateBuckets = 32
+    case invalidateBuckets = 32
     /// Passes on the bucket invalidations that a leaving peer has not sent yet. The payload is a ``BucketSet``. The `cache` field names the
     /// region that must receive them.
-    case owe = 33
+    case handOffDirtyBuckets = 33
 
     /// Sets several keys, or removes them if the `tombstone` flag is set. The payload is a ``WirePairs``. The response has the first
     /// write's stamp and one byte per key. A byte of 1 means that the key must be retried individually.
-    case setMany = 34
+    case writeMany = 34
     /// Compares the stamps of an `Everywhere` value. If the receiver's value is newer, the receiver returns it. If it is older, the
     /// receiver catches up before it responds.
-    case everywhere = 35
+    case compareEverywhere = 35
     /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
     case renewLease = 50
     /// Tells a replica which keys have been read at the owner. The payload contains the key hashes of a ``RecentReads/Notice``.
-    case noteReads = 51
+    case reportReads = 51
     /// Renews the sender's near-cache entries. The payload is a ``NearRenewal``, and the response is a ``NearConfirmation``.
     case renewNear = 52
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
     /// Locks and reads the keys in a ``WireKeys`` for a transaction. `updateLock` is the transaction's ID, or zero to read without locking.
-    /// `ttlMilliseconds` is the caller's timeout. The request can have the `value` and `readOnly` flags. The response is a `LockReply`,
+    /// `ttlMilliseconds` is the caller's timeout. The request can have the `wantsValue` and `readOnly` flags. The response is a `LockReply`,
     /// which may stop before the end of the key list.
     case lock = 80
     /// Releases the locks of the transaction whose ID is in `updateLock`. The payload is a ``WireKeys``.
     case unlock = 81
-    /// Responds with `overtaken` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
+    /// Responds with `conflict` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
     case validate = 82
     /// Counts a request against a rate limit at the key's owner. The payload is a `RateLimitRequest`, and the response a `RateLimitAnswer`.
-    case take = 90
+    case takeFromRateLimit = 90
     /// Delivers a channel's message, or a notice about the sender's messages. The payload is a `ChannelPacket`. No response is sent.
     case publish = 91
 
     /// Whether the request's payload is an application value.
     package var carriesValue: Bool {
         switch self {
-        case .set, .apply, .store, .fill, .change:
+        case .set, .replicate, .quorumStore, .endLease, .compareAndSet:
             true
         default:
             false
+        }
+    }
+}
+
+extension RequestKind: CustomStringConvertible {
+    /// The operation's name in traces. Users search for these names, so they do not follow the names of the cases.
+    package var description: String {
+        switch self {
+        case .get:
+            "get"
+        case .getMany:
+            "getMany"
+        case .set:
+            "set"
+        case .remove:
+            "remove"
+        case .replicate:
+            "apply"
+        case .readClock:
+            "readClock"
+        case .clear:
+            "clearCache"
+        case .inspect:
+            "inspect"
+        case .slotReport:
+            "claim"
+        case .pull:
+            "pull"
+        case .compare:
+            "compare"
+        case .seal:
+            "seal"
+        case .quorumRead:
+            "read"
+        case .quorumStore:
+            "store"
+        case .endLease:
+            "fill"
+        case .removeOlder:
+            "removeOlder"
+        case .readForUpdate:
+            "look"
+        case .compareAndSet:
+            "change"
+        case .listKeys:
+            "keys"
+        case .announceCaches:
+            "introduce"
+        case .status:
+            "status"
+        case .invalidateFromRegion:
+            "outdate"
+        case .invalidateBuckets:
+            "outdateBuckets"
+        case .handOffDirtyBuckets:
+            "owe"
+        case .writeMany:
+            "setMany"
+        case .compareEverywhere:
+            "everywhere"
+        case .renewLease:
+            "renewLease"
+        case .reportReads:
+            "noteReads"
+        case .renewNear:
+            "renewNear"
+        case .removeTags:
+            "removeTags"
+        case .lock:
+            "lock"
+        case .unlock:
+            "unlock"
+        case .validate:
+            "validate"
+        case .takeFromRateLimit:
+            "take"
+        case .publish:
+            "publish"
         }
     }
 }
@@ -119,48 +197,49 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let fallback = RequestFlags(rawValue: 1)
     /// The write is a removal.
     package static let tombstone = RequestFlags(rawValue: 2)
-    /// In an `apply` request, means that the value came from a loader and is subject to the admission policy.
+    /// In a `replicate` request, means that the value came from a loader and is subject to the admission policy.
     package static let fill = RequestFlags(rawValue: 4)
     /// Marks a request that is part of a slot transfer. A `get` that also has the `fallback` flag returns the key's entry, or the latest
     /// known stamp if there is no entry. A `pull` treats a slot as absent if the receiver stores it only for strict caches.
     package static let transfer = RequestFlags(rawValue: 8)
-    /// In a `read` or `lock` request, asks the receiver to include the value.
-    package static let value = RequestFlags(rawValue: 16)
+    /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
+    package static let wantsValue = RequestFlags(rawValue: 16)
     /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
-    package static let near = RequestFlags(rawValue: 1 << 16)
+    package static let usesNear = RequestFlags(rawValue: 1 << 16)
     /// Asks for the value only if it fits in the response's frame. The caller fetches a larger value later, from an up-to-date replica.
-    package static let small = RequestFlags(rawValue: 1 << 17)
+    package static let onlyIfSmall = RequestFlags(rawValue: 1 << 17)
     /// In a `pull` or a `fallback` read, asks for expired values too. The sender keeps them for the same time as the receiver.
-    package static let expired = RequestFlags(rawValue: 1 << 18)
+    package static let allowsExpired = RequestFlags(rawValue: 1 << 18)
     /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
     package static let refresh = RequestFlags(rawValue: 1 << 19)
     /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
-    package static let loads = RequestFlags(rawValue: 1 << 20)
-    /// In a `fill` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also set,
+    package static let callerLoads = RequestFlags(rawValue: 1 << 20)
+    /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also set,
     /// the caller loaded a value that is too large to send.
     package static let unstored = RequestFlags(rawValue: 1 << 21)
-    /// In a `fill` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
+    /// In an `endLease` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
     /// abandoned the load instead.
     package static let failed = RequestFlags(rawValue: 1 << 22)
-    /// In a `change` request, means that the new value keeps the expiry of the old one.
-    package static let keepExpiry = RequestFlags(rawValue: 1 << 24)
-    /// In a `look` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `change` request, means
+    /// In a `compareAndSet` request, means that the new value keeps the expiry of the old one.
+    package static let preservesExpiry = RequestFlags(rawValue: 1 << 24)
+    /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `compareAndSet` request, means
     /// that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
     // Do not reuse bit 26, which commit 2917800d sets.
     /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
-    package static let mayLoad = RequestFlags(rawValue: 1 << 27)
-    /// In a `change` request, means that the new value keeps the tags of the old one.
-    package static let keepTags = RequestFlags(rawValue: 1 << 28)
-    /// In a `clearCache` request, means that the sender is in another region. The sender notifies all other regions itself.
+    package static let callerLoadsIfOwnerCannot = RequestFlags(rawValue: 1 << 27)
+    /// In a `compareAndSet` request, means that the new value keeps the tags of the old one.
+    package static let preservesTags = RequestFlags(rawValue: 1 << 28)
+    /// In a `clear` request, means that the sender is in another region. The sender notifies all other regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
-    /// In a `look` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
+    /// In a `readForUpdate` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
     /// key's update lock. An owner running an older version may grant the lock anyway.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [
-        .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-        .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
+        .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads, .unstored,
+        .failed,
+        .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
     ]
 }
 
@@ -183,30 +262,82 @@ package enum ResponseStatus: UInt32, Sendable {
     case unsupported = 8
     // Do not reuse 9 and 11, which older versions send.
     case valueTooLarge = 10
-    /// The `apply` request had no effect, because the receiver already has a newer entry.
+    /// The `replicate` request had no effect, because the receiver already has a newer entry.
     case superseded = 12
-    /// The receiver of an `apply` request did not keep the entry, but its eviction watermark now rejects older writes.
-    case forgotten = 13
-    /// The receiver of an `apply` request does not store the slot.
-    case notHolder = 14
+    /// The receiver of a `replicate` request did not keep the entry, but its eviction watermark now rejects older writes.
+    case discarded = 13
+    /// The receiver of a `replicate` request does not store the slot.
+    case notReplica = 14
     case clockSkew = 15
     case shuttingDown = 16
     /// The deadline passed at the receiver.
     case timedOut = 17
     case malformed = 18
-    /// The receiver of a `read` or `store` request is not voting on the slot yet.
+    /// The receiver of a `quorumRead` or `quorumStore` request is not voting on the slot yet.
     case abstained = 19
-    /// The receiver of a `read` request has a value, but did not send it.
-    case held = 20
-    /// The receiver of a `read` request has a tombstone or an expired entry.
+    /// The receiver of a `quorumRead` request has a value, but did not send it.
+    case valueOmitted = 20
+    /// The receiver of a `quorumRead` request has a tombstone or an expired entry.
     case removed = 21
     /// The `set` or `remove` was not applied, because its deadline had passed. A caller that is still waiting retries.
     case tooLate = 22
-    /// The owner asks the caller to load the key and to send the result in a `fill` request. The `lease` field holds the lease. Only a
-    /// `get` with the `loads` flag receives this status. If the response has a time to live, it also carries the old value.
+    /// The owner asks the caller to load the key and to send the result in an `endLease` request. The `lease` field holds the lease. Only a
+    /// `get` with the `callerLoads` flag receives this status. If the response has a time to live, it also carries the old value.
     case load = 23
-    /// The `change` was not applied, because the key's latest known stamp has changed.
-    case overtaken = 24
+    /// The `compareAndSet` was not applied, because the key's latest known stamp has changed.
+    case conflict = 24
+}
+
+extension ResponseStatus: CustomStringConvertible {
+    /// The status's name in traces and error messages. Users search for these names, so they do not follow the names of the cases.
+    package var description: String {
+        switch self {
+        case .ok:
+            "ok"
+        case .absent:
+            "absent"
+        case .notOwner:
+            "notOwner"
+        case .noLoader:
+            "noLoader"
+        case .loadFailed:
+            "loadFailed"
+        case .overloaded:
+            "overloaded"
+        case .incompatible:
+            "incompatible"
+        case .unsupported:
+            "unsupported"
+        case .valueTooLarge:
+            "valueTooLarge"
+        case .superseded:
+            "superseded"
+        case .discarded:
+            "forgotten"
+        case .notReplica:
+            "notHolder"
+        case .clockSkew:
+            "clockSkew"
+        case .shuttingDown:
+            "shuttingDown"
+        case .timedOut:
+            "timedOut"
+        case .malformed:
+            "malformed"
+        case .abstained:
+            "abstained"
+        case .valueOmitted:
+            "held"
+        case .removed:
+            "removed"
+        case .tooLate:
+            "tooLate"
+        case .load:
+            "load"
+        case .conflict:
+            "overtaken"
+        }
+    }
 }
 
 /// The limits that both ends of a connection must agree on. Sizes are checked before any memory is allocated.
@@ -252,15 +383,15 @@ package struct WireRequest {
     package var kind: RequestKind
     package var deadlineMilliseconds: UInt32 = 0
     package var cache: UnsafeRawBufferPointer
-    package var type: UInt32 = 0
+    package var fingerprint: UInt32 = 0
     package var key = UnsafeRawBufferPointer(start: nil, count: 0)
     package var value = UnsafeRawBufferPointer(start: nil, count: 0)
     /// The time to live, or `nil` if the entry does not expire.
     package var ttlMilliseconds: UInt64?
-    /// In a `set`, `remove` or `change` request, this is the caller's clock reading when it sent the request.
+    /// In a `set`, `remove` or `compareAndSet` request, this is the caller's clock reading when it sent the request.
     package var stamp = Stamp.zero
-    /// In a `change`, `outdate` or `validate` request, the stamp that the receiver compares with the key's stamp. In a `set`, `remove` or
-    /// `setMany` request, the start time of the caller's last unanswered write. If that older write still arrives, the owner rejects it.
+    /// In a `compareAndSet`, `invalidateFromRegion` or `validate` request, the stamp that the receiver compares with the key's stamp. In a `set`, `remove` or
+    /// `writeMany` request, the start time of the caller's last unanswered write. If that older write still arrives, the owner rejects it.
     package var expectedStamp = Stamp.zero
     package var flags = RequestFlags.none
     /// The size of a value that follows in chunks, or zero if the value is inline.
@@ -268,25 +399,25 @@ package struct WireRequest {
     /// The digest of the sender's placement.
     package var placement: UInt64 = 0
 
-    /// The update lock token. `look` returns it, and `change` sends it back. It is stored in `placement`.
+    /// The update lock token. `readForUpdate` returns it, and `compareAndSet` sends it back. It is stored in `placement`.
     package var updateLock: UInt64 {
         get { placement }
         set { placement = newValue }
     }
 
-    /// In an `outdate` request, the digest of the value that the receiver may keep. It is stored in the `placement` field.
+    /// In an `invalidateFromRegion` request, the digest of the value that the receiver may keep. It is stored in the `placement` field.
     package var digest: UInt64 {
         get { placement }
         set { placement = newValue }
     }
 
-    /// In a `setMany` request, the jitter that shortens each value's time to live. It is stored in the `placement` field.
+    /// In a `writeMany` request, the jitter that shortens each value's time to live. It is stored in the `placement` field.
     package var jitter: Jitter {
         get { Jitter(scaledFraction: placement) }
         set { placement = newValue.scaledFraction }
     }
 
-    /// In a `fill` request, the lease under which the caller loaded the key.
+    /// In an `endLease` request, the lease under which the caller loaded the key.
     package var lease: UInt64 = 0
     /// The quorum sizes of a strict cache (``QuorumSizes/code``), or zero for other caches.
     package var quorumCode: UInt32 = 0
@@ -322,9 +453,9 @@ package struct WireResponse {
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
     ///
-    /// Two responses reuse this field. A `look` response stores the caller's update lock token here.
-    /// An `outdate` response stores 1 here if the key may have been written in the responding peer's region too.
-    package var near: UInt64 = 0
+    /// Two responses reuse this field. A `readForUpdate` response stores the caller's update lock token here.
+    /// An `invalidateFromRegion` response stores 1 here if the key may have been written in the responding peer's region too.
+    package var nearNumber: UInt64 = 0
     /// If the status is `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.

@@ -11,7 +11,7 @@ package struct IncomingMessage {
     }
 
     package var cache: UnsafeRawBufferPointer { wire.cache }
-    package var fingerprint: UInt32 { wire.type }
+    package var fingerprint: UInt32 { wire.fingerprint }
     package var key: UnsafeRawBufferPointer { wire.key }
     package var body: UnsafeRawBufferPointer { wire.value }
     package var content: ContentView { ContentView(wire) }

@@ -170,7 +170,8 @@ extension ResponseStatus {
     /// Whether the status marks a span as failed. Ordinary results and redirects are not failures.
     fileprivate var isFailure: Bool {
         switch self {
-        case .ok, .absent, .load, .held, .removed, .superseded, .forgotten, .notOwner, .notHolder, .noLoader, .abstained, .overtaken:
+        case .ok, .absent, .load, .valueOmitted, .removed, .superseded, .discarded, .notOwner, .notReplica, .noLoader, .abstained,
+            .conflict:
             false
         case .loadFailed, .overloaded, .incompatible, .unsupported, .valueTooLarge, .clockSkew, .shuttingDown, .timedOut, .malformed,
             .tooLate:
@@ -191,19 +192,20 @@ package enum CallKind: Int, CaseIterable, Sendable {
     init(_ kind: RequestKind) {
         self =
             switch kind {
-            case .get, .getMany, .inspect, .look, .keys, .status, .validate:
+            case .get, .getMany, .inspect, .readForUpdate, .listKeys, .status, .validate:
                 .read
-            case .set, .setMany, .fill, .remove, .removeOlder, .change, .readClock, .clearCache, .removeTags, .introduce, .outdate:
+            case .set, .writeMany, .endLease, .remove, .removeOlder, .compareAndSet, .readClock, .clear, .removeTags, .announceCaches,
+                .invalidateFromRegion:
                 .write
             case .lock, .unlock:
                 .write
-            case .take, .publish:
+            case .takeFromRateLimit, .publish:
                 .write
-            case .apply, .everywhere:
+            case .replicate, .compareEverywhere:
                 .copy
-            case .claim, .pull, .compare, .outdateBuckets, .owe, .renewLease, .noteReads, .renewNear:
+            case .slotReport, .pull, .compare, .invalidateBuckets, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear:
                 .move
-            case .seal, .read, .store:
+            case .seal, .quorumRead, .quorumStore:
                 .vote
             }
     }

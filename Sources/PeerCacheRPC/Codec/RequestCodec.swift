@@ -8,7 +8,7 @@ extension Message {
         var wire = request.header(isRemoval: content?.isRemoval ?? false)
         wire.id = id
         wire.deadlineMilliseconds = timeoutMilliseconds
-        wire.type = fingerprint
+        wire.fingerprint = fingerprint
         func append(_ value: UnsafeRawBufferPointer, tags: ValueTags = .empty) {
             cache.withUnsafeBytes { cache in
                 key.withUnsafeBytes { key in
@@ -52,10 +52,10 @@ extension Message {
 extension UpdateAction.PreservedAttributes {
     fileprivate init(flags: RequestFlags) {
         self.init(rawValue: 0)
-        if flags.contains(.keepExpiry) {
+        if flags.contains(.preservesExpiry) {
             formUnion(.expiry)
         }
-        if flags.contains(.keepTags) {
+        if flags.contains(.preservesTags) {
             formUnion(.tags)
         }
     }
@@ -76,22 +76,22 @@ extension Request {
         switch self {
         case .get(let loader, let known, let usesNear):
             wire.stamp = known
-            set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
-            set(.near, if: usesNear)
+            set(loader == .caller ? .callerLoads : .callerLoadsIfOwnerCannot, if: loader != .owner)
+            set(.usesNear, if: usesNear)
         case .getReplacement(let stamp, let loader):
             // A peer that does not know this request decodes it as `get`, and returns the same value again.
             wire.stamp = stamp
             wire.expectedStamp = stamp
-            set(loader == .caller ? .loads : .mayLoad, if: loader != .owner)
+            set(loader == .caller ? .callerLoads : .callerLoadsIfOwnerCannot, if: loader != .owner)
         case .getMany(let usesNear):
             wire.kind = .getMany
-            set(.near, if: usesNear)
+            set(.usesNear, if: usesNear)
         case .getFromReplica(let allowsExpired):
-            wire.flags = allowsExpired ? [.fallback, .expired] : .fallback
+            wire.flags = allowsExpired ? [.fallback, .allowsExpired] : .fallback
         case .fetch(let allowsExpired, let onlyIfSmall):
             wire.flags = [.fallback, .transfer]
-            set(.expired, if: allowsExpired)
-            set(.small, if: onlyIfSmall)
+            set(.allowsExpired, if: allowsExpired)
+            set(.onlyIfSmall, if: onlyIfSmall)
         case .refresh(let stamp):
             wire.stamp = stamp
             wire.flags = .refresh
@@ -99,9 +99,9 @@ extension Request {
             wire.stamp = stamp
             // A peer that does not know this request decodes it as `getFromReplica`, and responds immediately without loading.
             wire.flags = [.fallback, .refresh]
-            set(.loads, if: callerCanLoad)
+            set(.callerLoads, if: callerCanLoad)
         case .endLease(let lease, let replaced, let outcome):
-            wire.kind = .fill
+            wire.kind = .endLease
             wire.lease = lease
             wire.stamp = replaced
             set(.unstored, if: outcome == .unstored || outcome == .tooLarge)
@@ -111,15 +111,15 @@ extension Request {
         case .inspect:
             wire.kind = .inspect
         case .listKeys(let placement):
-            wire.kind = .keys
+            wire.kind = .listKeys
             wire.placement = placement
         case .write(let start, let fence, let usesNear):
             wire.kind = isRemoval ? .remove : .set
             wire.stamp = start
             wire.expectedStamp = fence
-            set(.near, if: usesNear && !isRemoval)
+            set(.usesNear, if: usesNear && !isRemoval)
         case .writeMany(let start, let fence, let ttl, let jitter, let isRemoval):
-            wire.kind = .setMany
+            wire.kind = .writeMany
             wire.stamp = start
             wire.expectedStamp = fence
             wire.ttl = ttl
@@ -129,63 +129,63 @@ extension Request {
             wire.kind = .removeOlder
             wire.stamp = stamp
         case .readForUpdate(let isReadOnly, let wantsLock):
-            wire.kind = .look
+            wire.kind = .readForUpdate
             set(.readOnly, if: isReadOnly)
             set(.updateLock, if: wantsLock)
         case .compareAndSet(let start, let expected, let lockToken, let preserved):
-            wire.kind = .change
+            wire.kind = .compareAndSet
             wire.stamp = start
             wire.expectedStamp = expected
             wire.updateLock = lockToken
-            set(.keepExpiry, if: preserved.contains(.expiry))
-            set(.keepTags, if: preserved.contains(.tags))
+            set(.preservesExpiry, if: preserved.contains(.expiry))
+            set(.preservesTags, if: preserved.contains(.tags))
         case .releaseUpdateLock(let lockToken):
-            wire.kind = .change
+            wire.kind = .compareAndSet
             wire.updateLock = lockToken
             wire.flags = .updateLock
         case .clear(let stamp, let scope):
-            wire.kind = .clearCache
+            wire.kind = .clear
             wire.stamp = stamp
             set(scope)
         case .removeTags(let scope):
             wire.kind = .removeTags
             set(scope)
         case .replicate(let stamp):
-            wire.kind = .apply
+            wire.kind = .replicate
             wire.stamp = stamp
         case .reportReads:
-            wire.kind = .noteReads
+            wire.kind = .reportReads
         case .readClock:
             wire.kind = .readClock
         case .renewLease:
             wire.kind = .renewLease
         case .slotReport(let placement):
-            wire.kind = .claim
+            wire.kind = .slotReport
             wire.placement = placement
         case .pull(let isTakeover, let allowsExpired, let since, let placement):
             wire.kind = .pull
             wire.stamp = Stamp(clock: since, origin: 0)
             wire.placement = placement
             set(.transfer, if: isTakeover)
-            set(.expired, if: allowsExpired)
+            set(.allowsExpired, if: allowsExpired)
         case .compare:
             wire.kind = .compare
         case .announceCaches:
-            wire.kind = .introduce
+            wire.kind = .announceCaches
         case .status:
             wire.kind = .status
         case .compareEverywhere(let stamp, let placement):
-            wire.kind = .everywhere
+            wire.kind = .compareEverywhere
             wire.stamp = stamp
             wire.placement = placement
         case .quorumRead(let sizes, let placement, let value):
-            wire.kind = .read
+            wire.kind = .quorumRead
             wire.quorumCode = sizes?.code ?? 0
             wire.placement = placement
-            set(.value, if: value != .none)
-            set(.small, if: value == .ifSmall)
+            set(.wantsValue, if: value != .none)
+            set(.onlyIfSmall, if: value == .ifSmall)
         case .quorumStore(let sizes, let placement, let stamp):
-            wire.kind = .store
+            wire.kind = .quorumStore
             wire.quorumCode = sizes?.code ?? 0
             wire.placement = placement
             wire.stamp = stamp
@@ -198,7 +198,7 @@ extension Request {
             wire.ttlMilliseconds = wait
             wire.quorumCode = sizes?.code ?? 0
             set(.readOnly, if: isReadOnly)
-            set(.value, if: wantsValues)
+            set(.wantsValue, if: wantsValues)
         case .unlock(let token):
             wire.kind = .unlock
             wire.updateLock = token
@@ -206,16 +206,16 @@ extension Request {
             wire.kind = .validate
             wire.expectedStamp = stamp
         case .invalidateFromRegion(let digest, let expected):
-            wire.kind = .outdate
+            wire.kind = .invalidateFromRegion
             wire.digest = digest
             wire.expectedStamp = expected
         case .invalidateBuckets(let placement):
-            wire.kind = .outdateBuckets
+            wire.kind = .invalidateBuckets
             wire.placement = placement
         case .handOffDirtyBuckets:
-            wire.kind = .owe
+            wire.kind = .handOffDirtyBuckets
         case .takeFromRateLimit:
-            wire.kind = .take
+            wire.kind = .takeFromRateLimit
         case .publish:
             wire.kind = .publish
         }
@@ -227,18 +227,18 @@ extension Request {
             wire.flags.contains(flag)
         }
         // Observers do not receive invalidations, so they must not keep near-cache entries.
-        let usesNear = has(.near) && role == .peer
+        let usesNear = has(.usesNear) && role == .peer
         var scope: RemovalScope { RemovalScope(placement: wire.placement, isFromRegion: has(.fromRegion)) }
         var sizes: QuorumSizes? { QuorumSizes(code: wire.quorumCode) }
-        var loader: Loader { has(.loads) ? .caller : has(.mayLoad) ? .callerIfOwnerCannot : .owner }
+        var loader: Loader { has(.callerLoads) ? .caller : has(.callerLoadsIfOwnerCannot) ? .callerIfOwnerCannot : .owner }
         self =
             switch wire.kind {
             case .get where has(.fallback) && has(.transfer):
-                .fetch(allowsExpired: has(.expired), onlyIfSmall: has(.small))
+                .fetch(allowsExpired: has(.allowsExpired), onlyIfSmall: has(.onlyIfSmall))
             case .get where has(.fallback) && has(.refresh):
-                .reload(replacing: wire.stamp, callerCanLoad: has(.loads))
+                .reload(replacing: wire.stamp, callerCanLoad: has(.callerLoads))
             case .get where has(.fallback):
-                .getFromReplica(allowsExpired: has(.expired))
+                .getFromReplica(allowsExpired: has(.allowsExpired))
             case .get where has(.refresh):
                 .refresh(above: wire.stamp)
             case .get where wire.expectedStamp != .zero:
@@ -247,60 +247,60 @@ extension Request {
                 .get(loadedBy: loader, known: wire.stamp, usesNear: usesNear)
             case .getMany:
                 .getMany(usesNear: usesNear)
-            case .fill where !has(.failed):
+            case .endLease where !has(.failed):
                 .endLease(wire.lease, replacing: wire.stamp, has(.unstored) ? .unstored : .loaded)
-            case .fill:
+            case .endLease:
                 .endLease(wire.lease, replacing: wire.stamp, !has(.tombstone) ? .failed : has(.unstored) ? .tooLarge : .abandoned)
             case .renewNear:
                 .renewNear
             case .inspect:
                 .inspect
-            case .keys:
+            case .listKeys:
                 .listKeys(placement: wire.placement)
             case .set, .remove:
                 .write(start: wire.stamp, fence: wire.expectedStamp, usesNear: usesNear)
-            case .setMany:
+            case .writeMany:
                 .writeMany(start: wire.stamp, fence: wire.expectedStamp, ttl: wire.ttl, jitter: wire.jitter, isRemoval: has(.tombstone))
             case .removeOlder:
                 .removeOlder(than: wire.stamp)
-            case .look:
+            case .readForUpdate:
                 .readForUpdate(isReadOnly: has(.readOnly), wantsUpdateLock: has(.updateLock))
-            case .change where has(.updateLock):
+            case .compareAndSet where has(.updateLock):
                 .releaseUpdateLock(wire.updateLock)
-            case .change:
+            case .compareAndSet:
                 .compareAndSet(
                     start: wire.stamp,
                     expected: wire.expectedStamp,
                     updateLock: wire.updateLock,
                     preserving: UpdateAction.PreservedAttributes(flags: wire.flags)
                 )
-            case .clearCache:
+            case .clear:
                 .clear(upTo: wire.stamp, scope)
             case .removeTags:
                 .removeTags(scope)
-            case .apply:
+            case .replicate:
                 .replicate(wire.stamp)
-            case .noteReads:
+            case .reportReads:
                 .reportReads
             case .readClock:
                 .readClock
             case .renewLease:
                 .renewLease
-            case .claim:
+            case .slotReport:
                 .slotReport(placement: wire.placement)
             case .pull:
-                .pull(isTakeover: has(.transfer), allowsExpired: has(.expired), since: wire.stamp.clock, placement: wire.placement)
+                .pull(isTakeover: has(.transfer), allowsExpired: has(.allowsExpired), since: wire.stamp.clock, placement: wire.placement)
             case .compare:
                 .compare
-            case .introduce:
+            case .announceCaches:
                 .announceCaches
             case .status:
                 .status
-            case .everywhere:
+            case .compareEverywhere:
                 .compareEverywhere(wire.stamp, placement: wire.placement)
-            case .read:
-                .quorumRead(sizes, placement: wire.placement, value: !has(.value) ? .none : has(.small) ? .ifSmall : .always)
-            case .store:
+            case .quorumRead:
+                .quorumRead(sizes, placement: wire.placement, value: !has(.wantsValue) ? .none : has(.onlyIfSmall) ? .ifSmall : .always)
+            case .quorumStore:
                 .quorumStore(sizes, placement: wire.placement, wire.stamp)
             case .seal:
                 .seal(placement: wire.placement)
@@ -309,20 +309,20 @@ extension Request {
                     token: wire.updateLock,
                     waitMilliseconds: wire.ttlMilliseconds ?? 0,
                     isReadOnly: has(.readOnly),
-                    wantsValues: has(.value),
+                    wantsValues: has(.wantsValue),
                     quorumSizes: sizes
                 )
             case .unlock:
                 .unlock(token: wire.updateLock)
             case .validate:
                 .validate(since: wire.expectedStamp)
-            case .outdate:
+            case .invalidateFromRegion:
                 .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)
-            case .outdateBuckets:
+            case .invalidateBuckets:
                 .invalidateBuckets(placement: wire.placement)
-            case .owe:
+            case .handOffDirtyBuckets:
                 .handOffDirtyBuckets
-            case .take:
+            case .takeFromRateLimit:
                 .takeFromRateLimit
             case .publish:
                 .publish
@@ -334,9 +334,9 @@ extension ContentView {
     init(_ wire: WireRequest) {
         if !wire.tags.isEmpty || !wire.flags.contains(.tombstone) && wire.kind != .remove {
             self = .value(wire.value, ttl: wire.ttl, wire.flags.contains(.fill) ? .fill : .explicit, tags: wire.tags)
-        } else if wire.kind == .fill, let ttl = wire.ttl {
+        } else if wire.kind == .endLease, let ttl = wire.ttl {
             self = .absence(ttl: ttl)
-        } else if wire.kind == .apply || wire.kind == .store, WireAbsence.isAbsence(by: wire.value) {
+        } else if wire.kind == .replicate || wire.kind == .quorumStore, WireAbsence.isAbsence(by: wire.value) {
             self = .absence(ttl: wire.ttl ?? .zero)
         } else {
             self = .tombstone(version: SourceVersion.read(wire.value))

@@ -22,17 +22,17 @@ extension Response {
         var cause: RemovalCause? { RemovalCause.allCases.first { $0.name == wire.message } }
         self =
             switch (wire.status, kind) {
-            case (.ok, .get), (.ok, .read), (.ok, .fill):
+            case (.ok, .get), (.ok, .quorumRead), (.ok, .endLease):
                 .value(found, nearNumber: wire.invalidationNumber, miss: wire.miss)
             case (.ok, .getMany):
                 .values(wire.value, nearNumber: wire.invalidationNumber)
-            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .change):
+            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .compareAndSet):
                 .written(wire.stamp, nearNumber: wire.invalidationNumber)
-            case (.ok, .setMany):
+            case (.ok, .writeMany):
                 .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
-            case (.ok, .look):
+            case (.ok, .readForUpdate):
                 .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
-            case (.absent, .look):
+            case (.absent, .readForUpdate):
                 .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
             case (.ok, .inspect):
                 .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
@@ -40,23 +40,23 @@ extension Response {
                 .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp, cause: cause))
             case (.ok, .readClock):
                 .clock(replicatedThrough: wire.replicatedThrough)
-            case (.ok, .outdate):
+            case (.ok, .invalidateFromRegion):
                 .invalidated(known: wire.stamp, mayConflict: wire.invalidationNumber != 0)
-            case (.ok, .everywhere):
+            case (.ok, .compareEverywhere):
                 .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
-            case (.ok, .keys), (.ok, .claim), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock):
+            case (.ok, .listKeys), (.ok, .slotReport), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock):
                 .body(wire.value)
-            case (.ok, .take), (.ok, .renewNear):
+            case (.ok, .takeFromRateLimit), (.ok, .renewNear):
                 .body(wire.value)
-            case (.absent, .read):
+            case (.absent, .quorumRead):
                 .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
-            case (.held, .read), (.removed, .read):
+            case (.valueOmitted, .quorumRead), (.removed, .quorumRead):
                 .vote(
                     .init(latestKnownStamp: wire.stamp, hasEntry: true, isTombstone: wire.status == .removed, version: wire.sourceVersion)
                 )
             case (.notOwner, _):
                 .notOwner(placement: wire.placement)
-            case (_, .apply), (_, .store):
+            case (_, .replicate), (_, .quorumStore):
                 .applied(wire.status, wire.stamp)
             case (.ok, _):
                 .ok
@@ -110,11 +110,11 @@ package struct Reply: Sendable {
             value = bytes
         case .value(let found, let number, let miss):
             put(found)
-            wire.near = number
+            wire.nearNumber = number
             wire.miss = miss
         case .values(let bytes, let number):
             value = bytes
-            wire.near = number
+            wire.nearNumber = number
         case .absent(let known, let miss, let ttl):
             wire.stamp = known
             wire.miss = miss
@@ -139,13 +139,13 @@ package struct Reply: Sendable {
             text = cause?.name ?? ""
         case .versionedValue(let versioned):
             wire.stamp = versioned.latestKnownStamp
-            wire.near = versioned.updateLock
+            wire.nearNumber = versioned.updateLock
             if let found = versioned.found {
                 put(found)
             }
         case .written(let stamp, let number):
             wire.stamp = stamp
-            wire.near = number
+            wire.nearNumber = number
         case .superseded(let stamp), .applied(_, let stamp):
             wire.stamp = stamp
         case .writtenMany(let skipped, let stamp):
@@ -158,7 +158,7 @@ package struct Reply: Sendable {
             wire.sourceVersion = vote.version
         case .invalidated(let known, let mayConflict):
             wire.stamp = known
-            wire.near = mayConflict ? 1 : 0
+            wire.nearNumber = mayConflict ? 1 : 0
         case .everywhere(let bytes, let stamp, let schema):
             value = bytes
             wire.stamp = stamp
@@ -205,7 +205,7 @@ package struct Reply: Sendable {
         wire.tags = tags
         wire.stamp = stamp
         wire.ttlMilliseconds = ttlMilliseconds
-        wire.near = nearNumber
+        wire.nearNumber = nearNumber
         connection.respond(wire)
     }
 }

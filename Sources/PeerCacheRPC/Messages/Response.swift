@@ -61,7 +61,7 @@ package enum Response: Sendable {
         case .superseded:
             .superseded
         case .vote(let vote):
-            vote.hasEntry ? vote.isTombstone ? .removed : .held : .absent
+            vote.hasEntry ? vote.isTombstone ? .removed : .valueOmitted : .absent
         case .notOwner:
             .notOwner
         case .loadFailed:

@@ -261,16 +261,17 @@ final class PeerChannelHandler: ChannelInboundHandler {
         switch message {
         case .request(let request):
             switch request.kind {
-            // An observer uses `read` and `store` to get and set values in strict caches.
-            case .get, .getMany, .setMany, .fill, .set, .remove, .inspect, .readClock, .clearCache, .read, .store, .removeOlder, .look,
-                .change, .keys,
-                .introduce, .status, .outdate, .outdateBuckets, .everywhere, .removeTags:
+            // An observer uses `quorumRead` and `quorumStore` to get and set values in strict caches.
+            case .get, .getMany, .writeMany, .endLease, .set, .remove, .inspect, .readClock, .clear, .quorumRead, .quorumStore,
+                .removeOlder, .readForUpdate,
+                .compareAndSet, .listKeys,
+                .announceCaches, .status, .invalidateFromRegion, .invalidateBuckets, .compareEverywhere, .removeTags:
                 break
             case .lock, .unlock, .validate:
                 break
-            case .take:
+            case .takeFromRateLimit:
                 break
-            case .apply, .claim, .pull, .compare, .seal, .owe, .renewLease, .noteReads, .renewNear, .publish:
+            case .replicate, .slotReport, .pull, .compare, .seal, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear, .publish:
                 throw .forbidden
             }
         case .gossip(let gossip):

@@ -69,7 +69,7 @@ package struct PeerResponse: Sendable {
         ttlMilliseconds = wire.ttlMilliseconds
         stamp = wire.stamp
         placement = wire.placement
-        invalidationNumber = wire.near
+        invalidationNumber = wire.nearNumber
         replicatedThrough = wire.replicatedThrough
         miss = wire.miss
         sourceVersion = wire.sourceVersion

@@ -72,7 +72,7 @@ package struct ValueAssembly {
     package mutating func cancel(id: UInt64) {
         remove { part in
             guard case .request(let request) = part.header else { return false }
-            return part.id == id && request.kind != .apply
+            return part.id == id && request.kind != .replicate
         }
     }
 

@@ -175,7 +175,7 @@ import PeerCacheTestTraits
             Array("rows".utf8).withUnsafeBytes { name in
                 key.withKeyBytes { key in
                     Array(value.utf8).withUnsafeBytes { value in
-                        var request = WireRequest(kind: .apply, cache: name)
+                        var request = WireRequest(kind: .replicate, cache: name)
                         request.id = id
                         request.key = key
                         request.value = value

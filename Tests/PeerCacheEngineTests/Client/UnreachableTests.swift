@@ -32,7 +32,7 @@ import PeerCacheTestTraits
             }
             let sessions = cache("sessions", throwing: true)
             let pages = cache("pages", throwing: false)
-            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .look].contains($0) ? nil : .ok }) { _, _ in
+            try await ScriptedPeer.join(peer, weight: 1, script: { [.get, .readForUpdate].contains($0) ? nil : .ok }) { _, _ in
                 try await eventually("both peers are in the placement") {
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
                 }

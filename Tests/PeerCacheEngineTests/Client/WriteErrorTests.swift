@@ -79,7 +79,7 @@ import PeerCacheTestTraits
             // These values do not fit in one request.
             let values = Dictionary(uniqueKeysWithValues: (0..<100).map { ($0, String(repeating: "v", count: 10_000)) })
             let write = Task { try await cache.setMany(values) }
-            try await eventually("the owner receives the write") { owner.count(of: .setMany) == 1 }
+            try await eventually("the owner receives the write") { owner.count(of: .writeMany) == 1 }
             try assignAllKeysToNonexistentPeer(cluster)
             try await expectError(.indeterminate) { try await write.value }
         }
@@ -123,7 +123,7 @@ import PeerCacheTestTraits
 
     /// The connection to a killed owner can be closed but still listed in the directory.
     @Test func writeIsRetriedIfConnectionIsAlreadyClosed() async throws {
-        try await withOwner(requestTimeout: .seconds(20), script: { $0 == .look ? .absent : .ok }) { cluster, cache, owner, _ in
+        try await withOwner(requestTimeout: .seconds(20), script: { $0 == .readForUpdate ? .absent : .ok }) { cluster, cache, owner, _ in
             let writes: [@Sendable () async throws -> Void] = [
                 { try await cache.set(1, "v") }, { try await cache.remove(1) }, { try await cache.update(1) { $0 = "v" } },
             ]
@@ -195,7 +195,7 @@ import PeerCacheTestTraits
                 #expect(cache.untyped.storedValue(hashed) != nil)
                 try await expectError(.indeterminate) { try await cache.remove(key) }
                 #expect(cache.untyped.storedValue(hashed) == nil)
-                try await eventually("the replica receives both writes") { replica.count(of: .apply) == 2 }
+                try await eventually("the replica receives both writes") { replica.count(of: .replicate) == 2 }
             }
         }
     }

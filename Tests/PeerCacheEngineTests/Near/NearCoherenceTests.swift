@@ -263,7 +263,7 @@ private final class Number: Sendable {
                     }
                     var response = WireResponse(id: request.id, status: .ok)
                     response.stamp = Stamp(clock: 1 << 16, origin: 1)
-                    response.near = request.flags.contains(.near) ? number.value : 0
+                    response.nearNumber = request.flags.contains(.usesNear) ? number.value : 0
                     Array("v".utf8).withUnsafeBytes {
                         response.value = $0
                         connection.respond(response)

@@ -404,7 +404,7 @@ import Testing
                     guard request.kind == .get else { return false }
                     var response = WireResponse(id: request.id, status: .ok)
                     response.stamp = Stamp(clock: 1 << 16, origin: 1)
-                    response.near = 5
+                    response.nearNumber = 5
                     Array("v".utf8).withUnsafeBytes {
                         response.value = $0
                         connection.respond(response)

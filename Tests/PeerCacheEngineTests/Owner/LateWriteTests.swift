@@ -108,7 +108,7 @@ import PeerCacheTestTraits
         ) { peer in
             let requests = Lock<[(begun: Stamp, fence: Stamp)]>([])
             let ignoreFirst: ScriptedPeer.Responder = { request, _ in
-                guard [.set, .setMany, .remove].contains(request.kind) else { return false }
+                guard [.set, .writeMany, .remove].contains(request.kind) else { return false }
                 return requests.withLock { requests in
                     requests.append((request.stamp, request.expectedStamp))
                     return requests.count == 1

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
             let stamp = Lock(Stamp.zero)
             let progressWhenPolled = Lock<UInt64?>(nil)
             let confirmAfterRoundBegan: ScriptedPeer.Responder = { request, connection in
-                guard request.kind == .apply else { return false }
+                guard request.kind == .replicate else { return false }
                 stamp.withLock { $0 = request.stamp }
                 peer.engine.writes.replication.tick()
                 connection.respond(WireResponse(id: request.id, status: .ok))
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
                 if request.kind == .readClock, stamp.withLock({ $0 > .zero }) {
                     progressWhenPolled.withLock { $0 = $0 ?? peer.engine.writes.replication.replicatedThrough }
                 }
-                return request.kind == .apply
+                return request.kind == .replicate
             }
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: confirmAfterRoundBegan) { _, _ in
                 try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }, answer: ignoreWrites) { _, _ in

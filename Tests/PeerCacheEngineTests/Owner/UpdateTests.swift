@@ -88,12 +88,12 @@ import PeerCacheTestTraits
                 try await cache.set(7, 1)
                 let versioned = try #require(await owner.readForUpdate(at: key))
                 _ = owner.store(KeyOwner.Write(content: other), to: key)
-                #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .overtaken)
+                #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .conflict)
             }
             let versioned = try #require(await owner.readForUpdate(at: key))
             #expect(versioned.found == nil)
             try await cache.removeAll()
-            #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .overtaken)
+            #expect(owner.store(KeyOwner.Write(content: value(3), versionedValue: versioned), to: key).status == .conflict)
         }
     }
 
@@ -206,7 +206,11 @@ import PeerCacheTestTraits
             $0.requestTimeout = .milliseconds(300)
         }
         try await withRunningPeer(configuration) { peer in
-            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .look ? readStatus : $0 == .change ? writeStatus : nil }) {
+            try await ScriptedPeer.join(
+                peer,
+                weight: 1,
+                script: { $0 == .readForUpdate ? readStatus : $0 == .compareAndSet ? writeStatus : nil }
+            ) {
                 owner,
                 connection in
                 try await body(counters([peer], .init(copies: 1, nearFor: .zero))[0], owner, connection)
@@ -217,29 +221,29 @@ import PeerCacheTestTraits
     @Test func indeterminateUpdateIsNotRetried() async throws {
         try await withOwner { cache, owner, connection in
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
-            #expect(owner.count(of: .change) == 1)
+            #expect(owner.count(of: .compareAndSet) == 1)
             let update = Task { try await cache.update(1) { $0 = 1 } }
-            try await eventually("the owner receives the update") { owner.count(of: .change) == 2 }
+            try await eventually("the owner receives the update") { owner.count(of: .compareAndSet) == 2 }
             connection.close(.idle)
             try await expectError(.indeterminate) { try await update.value }
-            #expect(owner.count(of: .change) == 2)
+            #expect(owner.count(of: .compareAndSet) == 2)
         }
     }
 
     @Test func responseStatusMapsToErrorCode() async throws {
-        try await withOwner(writeStatus: .overtaken) { cache, owner, _ in
+        try await withOwner(writeStatus: .conflict) { cache, owner, _ in
             try await expectError(.overloaded) { try await cache.update(1) { $0 = 1 } }
-            #expect(owner.count(of: .change) > 1)
+            #expect(owner.count(of: .compareAndSet) > 1)
         }
         try await withOwner(writeStatus: .timedOut) { cache, owner, _ in
             try await expectError(.indeterminate) { try await cache.update(1) { $0 = 1 } }
-            #expect(owner.count(of: .change) == 1)
+            #expect(owner.count(of: .compareAndSet) == 1)
         }
         // A peer that runs an older version responds with this status.
         try await withOwner(readStatus: .unsupported) { cache, owner, _ in
             try await expectError(.incompatibleCache) { try await cache.update(1) { $0 = 1 } }
             try await expectError(.incompatibleCache) { try await cache.touch(1) }
-            #expect(owner.count(of: .change) == 0)
+            #expect(owner.count(of: .compareAndSet) == 0)
         }
     }
 

@@ -43,7 +43,7 @@ import PeerCacheTestTraits
                 }
                 isPaused.withLock { $0 = false }
                 try await Task.sleep(for: .milliseconds(200))
-                #expect(owner.count(of: .set) + owner.count(of: .setMany) == 0)
+                #expect(owner.count(of: .set) + owner.count(of: .writeMany) == 0)
             }
         }
     }

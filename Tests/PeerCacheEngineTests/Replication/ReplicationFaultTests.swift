@@ -121,7 +121,7 @@ import PeerCacheTestTraits
     @Test func newOwnerServesNothingWhilePreviousOwnerIsUnresponsive() async throws {
         try await withRunningPeer(testConfiguration { $0.requestTimeout = .seconds(1) }) { peer in
             let cache = Self.sessions(peer)
-            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .claim ? nil : .ok }) { _, _ in
+            try await ScriptedPeer.join(peer, weight: 1, script: { $0 == .slotReport ? nil : .ok }) { _, _ in
                 try await eventually("both peers are in the placement") { peer.cluster.table.routing.placement.members.count == 2 }
                 // The other member may have owned any slot while this peer was declared dead.
                 peer.engine.updater.rejoinedAfterDeclaredDead()

@@ -14,7 +14,7 @@ import PeerCacheTestTraits
 /// Tests that event loops never wait for the replicator's state machines. The state machines are slow in a large cluster, and an event loop
 /// that waited for them could not answer pings.
 @Suite(.realTime) struct EventLoopTests {
-    @Test(arguments: [RequestKind.claim, .seal, .compare, .read])
+    @Test(arguments: [RequestKind.slotReport, .seal, .compare, .quorumRead])
     func connectionDoesNotBlockOnStateMachines(because kind: RequestKind) async throws {
         try await withCluster(of: 1) { peers in
             let peer = peers[0]
@@ -57,7 +57,7 @@ import PeerCacheTestTraits
                     for _ in 0..<200 {
                         send(.seal, peer, over: connection) { _ in }
                     }
-                    send(.claim, peer, over: connection) { answer in
+                    send(.slotReport, peer, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
                         if case .success(let response) = answer, response.status == .ok {
                             done()
@@ -117,7 +117,7 @@ import PeerCacheTestTraits
         let slots = SlotSet([slot])
         let value =
             switch kind {
-            case .claim:
+            case .slotReport:
                 PayloadEncoder.reportRequest(slots)
             case .seal:
                 PayloadEncoder.seal(Seal(placement: digest, slots: slots), sizes)

@@ -174,7 +174,7 @@ import PeerCacheTestTraits
             let record = MemberRecord(id: victim, address: ClosedPorts.first)
             let dead = MemberUpdate(Member(record, status: .dead, cause: .crashed, since: .max), withRecord: true)
             let forbidden: [OwnedMessage] =
-                [RequestKind.apply, .claim, .pull, .compare].map { .request(request($0, id: 1)) } + [
+                [RequestKind.replicate, .slotReport, .pull, .compare].map { .request(request($0, id: 1)) } + [
                     .gossip(.accusation(Accusation(.vote, victim, incarnation: 1))), .gossip(.updates(placement: 0, [dead])),
                     .gossip(.ping(sequence: 1, placement: 0, updates: [])), .gossip(.sync([])),
                 ]

@@ -15,56 +15,73 @@ import Testing
     /// The number and type of every field. An asterisk marks a repeated field.
     private static let fields = """
         PeerFrame: hlc 1/9, requests 2/16*, responses 3/16*, chunks 4/16*, gossip 5/16*, hello 6/16, goodbye 7/6, cancels 8/8*, \
-        invalidations 9/16*, chunks_taken 10/6*
+        invalidations 9/16*, chunks_acknowledged 10/6*
         Hello: member 1/16, hash_fingerprint 2/9, placement_rule 3/6, slots 4/6, buckets_per_slot 5/6, clock_weight 6/6, \
         development_scope 7/9
-        Request: id 1/8, kind 2/6, deadline_ms 3/6, cache 4/15, type 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
-        stamp_origin 10/7, flags 11/6, chunked 12/8, placement 14/9, scheme 15/6, trace 16/15, guard_clock 18/9, guard_origin 19/7, \
-        lease 21/9, tags 60/15
-        Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement \
-        9/9, near 20/9, copied_through 21/9, source_version 22/9, lease 24/9, miss 25/6, expired 26/12, tags 60/15
+        Request: id 1/8, kind 2/6, deadline_ms 3/6, cache 4/15, fingerprint 5/7, key 6/15, value 7/15, ttl_ms 8/8, stamp_clock 9/9, \
+        stamp_origin 10/7, flags 11/6, chunked 12/8, placement 14/9, quorum_code 15/6, trace 16/15, expected_clock 18/9, \
+        expected_origin 19/7, lease 21/9, tags 60/15
+        Response: id 1/8, status 2/6, value 3/15, ttl_ms 4/8, stamp_clock 5/9, stamp_origin 6/7, chunked 7/8, message 8/15, placement 9/9, \
+        near_number 20/9, replicated_through 21/9, source_version 22/9, lease 24/9, miss 25/6, expired 26/12, tags 60/15
         Chunk: id 1/8, response 2/12, bytes 3/15
         Invalidation: stamp_clock 3/9, stamp_origin 4/7, hash 5/9, number 6/9, everything 7/12
-        Gossip: kind 1/6, digest 2/9, wants_reply 3/12, members 4/16*, sequence 5/8, id_high 6/9, id_low 7/9, incarnation 8/6, step 9/6, \
+        Gossip: kind 1/6, digest 2/9, is_complete 3/12, members 4/16*, sequence 5/8, id_high 6/9, id_low 7/9, incarnation 8/6, step 9/6, \
         cutoff 10/9, words 11/9*, states 12/8*, host 13/15, port 14/6
-        Member: id_high 1/9, id_low 2/9, incarnation 3/6, status 4/6, host 5/15, port 6/6, name 7/15, zone 8/15, region 9/15, weight \
-        10/6, metadata 11/15, version_low 12/6, version_high 13/6, hlc 14/9, cause 15/6, since 16/9, accuser 17/7, started 18/9
-        Claim: slots 1/15, missed 2/6
-        ClaimAnswer: floors 4/16*, report 50/15
-        Ownership: since 1/9, slots 2/15
-        CacheFloor: cache 1/15, clock 2/9, origin 3/7
+        Member: id_high 1/9, id_low 2/9, incarnation 3/6, status 4/6, host 5/15, port 6/6, name 7/15, zone 8/15, region 9/15, weight 10/6, \
+        metadata 11/15, version_low 12/6, version_high 13/6, hlc 14/9, cause 15/6, since 16/9, accuser 17/7, started 18/9
+        SlotReportRequest: slots 1/15, missed 2/6
+        SlotReportResponse: clear_watermarks 4/16*, report 50/15
+        SlotsSince: since 1/9, slots 2/15
+        CacheWatermark: cache 1/15, clock 2/9, origin 3/7
         Pull: slots 1/6*, bucket 2/6, bucket_only 3/12
-        Page: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*
-        Bucket: index 1/6, floor_clock 2/9, floor_origin 3/7, entries 4/16*, gathered 5/16*
-        Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, \
-        tags 60/15, tagged_value 61/15
-        Compare: buckets 1/6*, words 2/7*, floor_clocks 3/9*, floor_origins 4/7*
+        TransferBatch: caches 1/15*, buckets 2/16*, slots 3/6, next 4/6, watermarks 5/16*
+        Bucket: index 1/6, watermark_clock 2/9, watermark_origin 3/7, entries 4/16*, cache_watermarks 5/16*
+        Entry: cache 1/6, key 2/15, value 3/15, stamp_clock 4/9, stamp_origin 5/7, ttl_ms 6/8, kind 7/6, tags 60/15, tagged_value 61/15
+        Compare: buckets 1/6*, words 2/7*, watermark_clocks 3/9*, watermark_origins 4/7*
         Listing: next 1/6, slots 2/15, keys 3/15
         Seal: copies 1/6, read_from 2/6, acked_by 3/6, slots 4/15, query 5/12, lists 6/16*, since 7/9
-        OpenList: voters 1/9*, entered 2/9, slots 4/6*, voted 6/9*, closers 7/9*, since 9/9, voted_at 10/9*
-        SealAnswer: voting 1/15, lists 2/16*, forgotten 3/16*, founded 4/15, floors 5/16*, founding 6/15, empty 8/15, since 9/9
+        OpenList: voters 1/9*, adopted_at 2/9, slots 4/6*, voted_placements 6/9*, closing_placements 7/9*, since 9/9, voted_at 10/9*
+        SealResponse: voting 1/15, lists 2/16*, discard_times 3/16*, previously_voted 4/15, clear_watermarks 5/16*, bootstrapped 6/15, \
+        empty 8/15, since 9/9
         Caches: caches 1/16*
-        Cache: name 1/15, type 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, replaces 60/15, \
-        inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12
+        Cache: name 1/15, fingerprint 2/7, copies 3/6, acked_by 4/6, near_ms 5/8, stale_ms 6/8, versioned 7/12, relayed 8/12, \
+        replaces 60/15, inputs 61/15*, memory_max 90/8, has_options 91/12, store_bytes 92/8, bypasses_tier 93/12, stays_in_region 94/12
         TagRemovals: tags 1/9*, clocks 2/9*, recipients 3/7*
         NearRenewal: position 1/9, reads 2/16*
         NearReads: cache 1/15, keys 2/15, clocks 3/9*
         NearConfirmation: number 1/9, position 2/9, lost_slots 3/15, removals 4/16*
-        NearRemovals: cache 1/15, cleared 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12
+        NearRemovals: cache 1/15, cleared_through 2/9, tags 3/9*, clocks 4/9*, incomplete 5/12
         """
 
     private static var descriptors: [ProtobufCMessageDescriptor] {
         [
-            peercache__peer_frame__descriptor, peercache__hello__descriptor, peercache__request__descriptor,
-            peercache__response__descriptor, peercache__chunk__descriptor, peercache__invalidation__descriptor,
-            peercache__gossip__descriptor, peercache__member__descriptor, peercache__claim__descriptor,
-            peercache__claim_answer__descriptor, peercache__ownership__descriptor,
-            peercache__cache_floor__descriptor, peercache__pull__descriptor, peercache__page__descriptor, peercache__bucket__descriptor,
-            peercache__entry__descriptor, peercache__compare__descriptor, peercache__listing__descriptor, peercache__seal__descriptor,
+            peercache__peer_frame__descriptor,
+            peercache__hello__descriptor,
+            peercache__request__descriptor,
+            peercache__response__descriptor,
+            peercache__chunk__descriptor,
+            peercache__invalidation__descriptor,
+            peercache__gossip__descriptor,
+            peercache__member__descriptor,
+            peercache__slot_report_request__descriptor,
+            peercache__slot_report_response__descriptor,
+            peercache__slots_since__descriptor,
+            peercache__cache_watermark__descriptor,
+            peercache__pull__descriptor,
+            peercache__transfer_batch__descriptor,
+            peercache__bucket__descriptor,
+            peercache__entry__descriptor,
+            peercache__compare__descriptor,
+            peercache__listing__descriptor,
+            peercache__seal__descriptor,
             peercache__open_list__descriptor,
-            peercache__seal_answer__descriptor, peercache__caches__descriptor, peercache__cache__descriptor,
+            peercache__seal_response__descriptor,
+            peercache__caches__descriptor,
+            peercache__cache__descriptor,
             peercache__tag_removals__descriptor,
-            peercache__near_renewal__descriptor, peercache__near_reads__descriptor, peercache__near_confirmation__descriptor,
+            peercache__near_renewal__descriptor,
+            peercache__near_reads__descriptor,
+            peercache__near_confirmation__descriptor,
             peercache__near_removals__descriptor,
         ]
     }
@@ -109,15 +126,16 @@ import Testing
         #expect(names(Accusation.Step.self) == "accuse 0, vote 1, objection 2")
         #expect(names(WireEntry.Kind.self) == "value 0, tombstone 1, deferred 2")
         let flags: [RequestFlags] = [
-            .fallback, .tombstone, .fill, .transfer, .value, .near, .small, .expired, .refresh, .loads, .unstored, .failed,
-            .keepExpiry, .updateLock, .mayLoad, .keepTags, .fromRegion, .readOnly,
+            .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads,
+            .unstored, .failed,
+            .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
         ]
         #expect(flags.map(\.rawValue.trailingZeroBitCount) == [0, 1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 22, 24, 25, 27, 28, 29, 30])
     }
 
     /// Commit 2917800d sends a lease in both the `lease` and the `placement` field.
     @Test func leaseRepeatedInPlacementFieldIsIgnored() throws {
-        var fill = OwnedRequest(kind: .fill)
+        var fill = OwnedRequest(kind: .endLease)
         var load = OwnedResponse(id: 1, status: .load)
         fill.lease = 5
         load.lease = 6
@@ -164,14 +182,14 @@ import Testing
         set.id = 1
         set.deadlineMilliseconds = 2
         set.cache = [3]
-        set.type = 4
+        set.fingerprint = 4
         set.key = [5]
         set.value = [6]
         set.ttlMilliseconds = 7
         set.stamp = Stamp(clock: 8, origin: 9)
         set.flags = 10
         set.placement = 11
-        set.scheme = 12
+        set.quorumCode = 12
         var many = OwnedRequest(kind: .getMany)
         many.id = 13
         for key in [[14], [15, 16]] as [[UInt8]] {
@@ -180,8 +198,8 @@ import Testing
         var response = OwnedResponse(id: 17, status: .absent)
         response.ttlMilliseconds = 18
         response.stamp = Stamp(clock: 19, origin: 20)
-        response.near = 21
-        response.copiedThrough = 22
+        response.nearNumber = 21
+        response.replicatedThrough = 22
         let accusation = GossipMessage.accusation(Accusation(.vote, PeerID(high: 23, low: 24), incarnation: 25))
         let messages: [OwnedMessage] = [
             .gossip(accusation), .invalidation(WireInvalidation(.key(hash: 26, below: Stamp(clock: 27, origin: 28)), number: 29)),

@@ -133,7 +133,7 @@ import Testing
     private func send(_ bytes: Int, on connection: PeerConnection) {
         let value = ByteBuffer(repeating: 1, count: bytes)
         let isSent = connection.post(large: value) { id, frames in
-            var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+            var request = WireRequest(kind: .replicate, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             request.chunkedBytes = UInt64(bytes)
             frames.append(request)
@@ -174,7 +174,7 @@ import Testing
             }
             #expect(!between.isEmpty)
             #expect(!between.contains(where: isChunk))
-            #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) })
+            #expect(try await RawPeer.blocking { box.value.write(SampleFrame.bytes(of: [.chunksAcknowledged(chunks: 1)])) })
             #expect(try await read(until: isChunk).count(where: isChunk) == 1)
             peer.closeBothWays()
         }
@@ -248,7 +248,7 @@ import Testing
             while summaries.count < count, let more = box.value.read() {
                 for case .chunk(let id, let isResponse, _) in more {
                     summaries.append(summarize(id, isResponse))
-                    guard box.value.write(SampleFrame.bytes(of: [.taken(chunks: 1)])) else { return summaries }
+                    guard box.value.write(SampleFrame.bytes(of: [.chunksAcknowledged(chunks: 1)])) else { return summaries }
                 }
             }
             return summaries

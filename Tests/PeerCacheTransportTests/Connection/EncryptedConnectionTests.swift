@@ -101,7 +101,7 @@ import Testing
                 connection.post(.ping(sequence: 1000 + sequence, placement: 0, updates: []))
             }
             let isPosted = connection.post(large: ByteBuffer(bytes: large)) { id, frames in
-                var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                var request = WireRequest(kind: .replicate, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 request.chunkedBytes = UInt64(large.count)
                 frames.append(request)
@@ -118,7 +118,7 @@ import Testing
                             received.pings += 1
                         case .chunk(_, _, let bytes):
                             received.chunkBytes += bytes.count
-                            _ = peer.value.sendFrame([.taken(chunks: 1)])
+                            _ = peer.value.sendFrame([.chunksAcknowledged(chunks: 1)])
                         default:
                             break
                         }

@@ -23,7 +23,7 @@ import Testing
         let isLarge = bytes > WireLimits.chunkBytes
         for _ in 0..<count {
             let isSent = connection.post(large: isLarge ? value : nil) { id, frames in
-                var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                var request = WireRequest(kind: .replicate, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
                 value.withUnsafeReadableBytes {
                     if isLarge {
@@ -74,7 +74,7 @@ import Testing
             var isFull = false
             for _ in 0..<12 where !isFull {
                 isFull = !connection.post(large: ByteBuffer(repeating: 1, count: 1 << 20)) { id, frames in
-                    var request = WireRequest(kind: .apply, cache: UnsafeRawBufferPointer(start: nil, count: 0))
+                    var request = WireRequest(kind: .replicate, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                     request.id = id
                     request.chunkedBytes = 1 << 20
                     frames.append(request)

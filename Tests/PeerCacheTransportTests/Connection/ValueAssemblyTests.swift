@@ -169,7 +169,7 @@ private final class Bench {
     /// response.
     @Test func cancelKeepsReplicatedWritesAndResponses() throws {
         let assembly = Bench(limits)
-        #expect(assembly.begin(1, request(.apply), bytes: 1))
+        #expect(assembly.begin(1, request(.replicate), bytes: 1))
         #expect(assembly.begin(2, response, bytes: 1))
         #expect(assembly.begin(3, request, bytes: 1))
         #expect(assembly.begin(4, request, bytes: 1))

@@ -114,7 +114,7 @@ final class ScriptedPeer: Sendable {
                 renewals.withLock { $0 += 1 }
                 return connection.respond(WireResponse(id: request.id, status: .ok))
             }
-            if request.kind == .noteReads {
+            if request.kind == .reportReads {
                 return
             }
             kinds.withLock { $0.append(request.kind) }
@@ -123,7 +123,7 @@ final class ScriptedPeer: Sendable {
             }
             guard request.id != 0, let status = script(request.kind) else { return }
             var body: [UInt8] = []
-            if request.kind == .claim, status == .ok {
+            if request.kind == .slotReport, status == .ok {
                 let emptyReport = SlotReport(origin: 0, slots: SlotSet()) { _ in nil }
                 body = PayloadEncoder.reportResponse(emptyReport, clearWatermarks: [])
             }

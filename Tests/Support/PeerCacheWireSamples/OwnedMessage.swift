@@ -11,7 +11,7 @@ package enum OwnedMessage: Hashable, Sendable {
     case unknownRequest(id: UInt64)
     case response(OwnedResponse)
     case chunk(id: UInt64, isResponse: Bool, bytes: [UInt8])
-    case taken(chunks: Int)
+    case chunksAcknowledged(chunks: Int)
     case cancel(id: UInt64)
     case goodbye(Goodbye)
 
@@ -32,7 +32,7 @@ package enum OwnedMessage: Hashable, Sendable {
         case .chunk(let id, let isResponse, let bytes):
             self = .chunk(id: id, isResponse: isResponse, bytes: Array(bytes))
         case .chunksAcknowledged(let chunks):
-            self = .taken(chunks: chunks)
+            self = .chunksAcknowledged(chunks: chunks)
         case .cancel(let id):
             self = .cancel(id: id)
         case .goodbye(let goodbye):
@@ -59,7 +59,7 @@ package enum OwnedMessage: Hashable, Sendable {
             response.withWire { WireEncoder.response($0, append: append) }
         case .chunk(let id, let isResponse, let bytes):
             bytes.withUnsafeBytes { WireEncoder.chunk(id: id, isResponse: isResponse, bytes: $0, append: append) }
-        case .taken(let chunks):
+        case .chunksAcknowledged(let chunks):
             WireEncoder.acknowledge(chunks: chunks, append: append)
         case .cancel(let id):
             WireEncoder.cancel(id: id, append: append)
@@ -84,7 +84,7 @@ package enum OwnedMessage: Hashable, Sendable {
             4
         case .chunk:
             5
-        case .taken:
+        case .chunksAcknowledged:
             6
         case .cancel:
             7
@@ -100,7 +100,7 @@ package struct OwnedRequest: Hashable, Sendable {
     package var id: UInt64 = 0
     package var deadlineMilliseconds: UInt32 = 0
     package var cache: [UInt8] = []
-    package var type: UInt32 = 0
+    package var fingerprint: UInt32 = 0
     package var key: [UInt8] = []
     package var value: [UInt8] = []
     package var ttlMilliseconds: UInt64?
@@ -109,7 +109,7 @@ package struct OwnedRequest: Hashable, Sendable {
     package var chunkedBytes: UInt64 = 0
     package var placement: UInt64 = 0
     package var lease: UInt64 = 0
-    package var scheme: UInt32 = 0
+    package var quorumCode: UInt32 = 0
     package var tags: [UInt8] = []
 
     package init(kind: RequestKind) {
@@ -121,7 +121,7 @@ package struct OwnedRequest: Hashable, Sendable {
         id = wire.id
         deadlineMilliseconds = wire.deadlineMilliseconds
         cache = Array(wire.cache)
-        type = wire.type
+        fingerprint = wire.fingerprint
         key = Array(wire.key)
         value = Array(wire.value)
         ttlMilliseconds = wire.ttlMilliseconds
@@ -130,7 +130,7 @@ package struct OwnedRequest: Hashable, Sendable {
         chunkedBytes = wire.chunkedBytes
         placement = wire.placement
         lease = wire.lease
-        scheme = wire.quorumCode
+        quorumCode = wire.quorumCode
         tags = Array(wire.tags)
     }
 
@@ -141,7 +141,7 @@ package struct OwnedRequest: Hashable, Sendable {
                     var wire = WireRequest(kind: kind, cache: cache)
                     wire.id = id
                     wire.deadlineMilliseconds = deadlineMilliseconds
-                    wire.type = type
+                    wire.fingerprint = fingerprint
                     wire.key = key
                     wire.value = value
                     wire.ttlMilliseconds = ttlMilliseconds
@@ -150,7 +150,7 @@ package struct OwnedRequest: Hashable, Sendable {
                     wire.chunkedBytes = chunkedBytes
                     wire.placement = placement
                     wire.lease = lease
-                    wire.quorumCode = scheme
+                    wire.quorumCode = quorumCode
                     tags.withUnsafeBytes { tags in
                         wire.tags = tags
                         body(wire)
@@ -172,8 +172,8 @@ package struct OwnedResponse: Hashable, Sendable {
     package var message: [UInt8] = []
     package var placement: UInt64 = 0
     package var lease: UInt64 = 0
-    package var near: UInt64 = 0
-    package var copiedThrough: UInt64 = 0
+    package var nearNumber: UInt64 = 0
+    package var replicatedThrough: UInt64 = 0
     package var miss: WireMiss?
     package var tags: [UInt8] = []
 
@@ -191,8 +191,8 @@ package struct OwnedResponse: Hashable, Sendable {
         message = Array(wire.message)
         placement = wire.placement
         lease = wire.lease
-        near = wire.near
-        copiedThrough = wire.replicatedThrough
+        nearNumber = wire.nearNumber
+        replicatedThrough = wire.replicatedThrough
         miss = wire.miss
         tags = Array(wire.tags)
     }
@@ -208,8 +208,8 @@ package struct OwnedResponse: Hashable, Sendable {
                 wire.message = message
                 wire.placement = placement
                 wire.lease = lease
-                wire.near = near
-                wire.replicatedThrough = copiedThrough
+                wire.nearNumber = nearNumber
+                wire.replicatedThrough = replicatedThrough
                 wire.miss = miss
                 tags.withUnsafeBytes { tags in
                     wire.tags = tags

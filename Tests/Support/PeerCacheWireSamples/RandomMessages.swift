@@ -37,7 +37,8 @@ package struct RandomMessages {
                 )
             )
         case 14:
-            random.next() % 2 == 0 ? .cancel(id: number(using: &random)) : .taken(chunks: Int(UInt32(truncatingIfNeeded: random.next())))
+            random.next() % 2 == 0
+                ? .cancel(id: number(using: &random)) : .chunksAcknowledged(chunks: Int(UInt32(truncatingIfNeeded: random.next())))
         default:
             .goodbye(Goodbye(rawValue: UInt8(random.next() % 5)) ?? .idle)
         }
@@ -56,9 +57,9 @@ package struct RandomMessages {
         request.id = number(using: &random)
         request.deadlineMilliseconds = UInt32(truncatingIfNeeded: number(using: &random))
         request.cache = cache(using: &random)
-        request.type = random.next() % 4 == 0 ? UInt32(truncatingIfNeeded: number(using: &random)) : 0
+        request.fingerprint = random.next() % 4 == 0 ? UInt32(truncatingIfNeeded: number(using: &random)) : 0
         request.key = bytes(upTo: WireLimits.keyBytesMax, using: &random)
-        if request.kind == .set || request.kind == .apply {
+        if request.kind == .set || request.kind == .replicate {
             request.value = bytes(upTo: valueBytesMax, using: &random)
         }
         if request.kind == .getMany {
@@ -68,17 +69,17 @@ package struct RandomMessages {
         }
         request.ttlMilliseconds = ttl(using: &random)
         request.stamp = stamp(using: &random)
-        request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.near.rawValue : 0)
+        request.flags = UInt32(random.next() % 8) | (random.next() % 2 == 0 ? RequestFlags.usesNear.rawValue : 0)
         if random.next() % 8 == 0 {
             request.chunkedBytes = number(using: &random) % UInt64(WireLimits.valueBytesCeiling + 1)
         }
         // Never set both the lease and the placement, because earlier library versions read the lease from the placement field.
-        if request.kind == .fill {
+        if request.kind == .endLease {
             request.lease = max(1, number(using: &random))
         } else {
             request.placement = number(using: &random)
         }
-        request.scheme = UInt32(truncatingIfNeeded: number(using: &random))
+        request.quorumCode = UInt32(truncatingIfNeeded: number(using: &random))
         request.tags = tags(using: &random)
         return request
     }
@@ -103,10 +104,10 @@ package struct RandomMessages {
             response.placement = number(using: &random)
         }
         if random.next() % 2 == 0 {
-            response.near = number(using: &random)
+            response.nearNumber = number(using: &random)
         }
         if random.next() % 2 == 0 {
-            response.copiedThrough = number(using: &random)
+            response.replicatedThrough = number(using: &random)
         }
         if random.next() % 2 == 0 {
             response.miss = WireMiss.allCases.randomElement(using: &random)

@@ -23,19 +23,19 @@ typedef struct Peercache__Chunk Peercache__Chunk;
 typedef struct Peercache__Invalidation Peercache__Invalidation;
 typedef struct Peercache__Gossip Peercache__Gossip;
 typedef struct Peercache__Member Peercache__Member;
-typedef struct Peercache__Claim Peercache__Claim;
-typedef struct Peercache__ClaimAnswer Peercache__ClaimAnswer;
-typedef struct Peercache__Ownership Peercache__Ownership;
-typedef struct Peercache__CacheFloor Peercache__CacheFloor;
+typedef struct Peercache__SlotReportRequest Peercache__SlotReportRequest;
+typedef struct Peercache__SlotReportResponse Peercache__SlotReportResponse;
+typedef struct Peercache__SlotsSince Peercache__SlotsSince;
+typedef struct Peercache__CacheWatermark Peercache__CacheWatermark;
 typedef struct Peercache__Pull Peercache__Pull;
-typedef struct Peercache__Page Peercache__Page;
+typedef struct Peercache__TransferBatch Peercache__TransferBatch;
 typedef struct Peercache__Bucket Peercache__Bucket;
 typedef struct Peercache__Entry Peercache__Entry;
 typedef struct Peercache__Compare Peercache__Compare;
 typedef struct Peercache__Listing Peercache__Listing;
 typedef struct Peercache__Seal Peercache__Seal;
 typedef struct Peercache__OpenList Peercache__OpenList;
-typedef struct Peercache__SealAnswer Peercache__SealAnswer;
+typedef struct Peercache__SealResponse Peercache__SealResponse;
 typedef struct Peercache__Caches Peercache__Caches;
 typedef struct Peercache__Cache Peercache__Cache;
 typedef struct Peercache__TagRemovals Peercache__TagRemovals;
@@ -68,8 +68,8 @@ struct  Peercache__PeerFrame
   uint64_t *cancels;
   size_t n_invalidations;
   Peercache__Invalidation **invalidations;
-  size_t n_chunks_taken;
-  uint32_t *chunks_taken;
+  size_t n_chunks_acknowledged;
+  uint32_t *chunks_acknowledged;
 };
 #define PEERCACHE__PEER_FRAME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__peer_frame__descriptor) \
@@ -99,7 +99,7 @@ struct  Peercache__Request
   uint32_t kind;
   uint32_t deadline_ms;
   ProtobufCBinaryData cache;
-  uint32_t type;
+  uint32_t fingerprint;
   ProtobufCBinaryData key;
   ProtobufCBinaryData value;
   uint64_t ttl_ms;
@@ -108,10 +108,10 @@ struct  Peercache__Request
   uint32_t flags;
   uint64_t chunked;
   uint64_t placement;
-  uint32_t scheme;
+  uint32_t quorum_code;
   ProtobufCBinaryData trace;
-  uint64_t guard_clock;
-  uint32_t guard_origin;
+  uint64_t expected_clock;
+  uint32_t expected_origin;
   uint64_t lease;
   ProtobufCBinaryData tags;
 };
@@ -132,9 +132,9 @@ struct  Peercache__Response
   uint64_t chunked;
   ProtobufCBinaryData message;
   uint64_t placement;
-  uint64_t near;
+  uint64_t near_number;
   uint64_t source_version;
-  uint64_t copied_through;
+  uint64_t replicated_through;
   uint64_t lease;
   uint32_t miss;
   protobuf_c_boolean expired;
@@ -176,7 +176,7 @@ struct  Peercache__Gossip
   ProtobufCMessage base;
   uint32_t kind;
   uint64_t digest;
-  protobuf_c_boolean wants_reply;
+  protobuf_c_boolean is_complete;
   size_t n_members;
   Peercache__Member **members;
   uint64_t sequence;
@@ -224,49 +224,49 @@ struct  Peercache__Member
     , 0, 0, 0, 0, {0,NULL}, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0, {0,NULL}, 0, 0, 0, 0, 0, 0, 0 }
 
 
-struct  Peercache__Claim
+struct  Peercache__SlotReportRequest
 {
   ProtobufCMessage base;
   ProtobufCBinaryData slots;
   uint32_t missed;
 };
-#define PEERCACHE__CLAIM__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__claim__descriptor) \
+#define PEERCACHE__SLOT_REPORT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__slot_report_request__descriptor) \
     , {0,NULL}, 0 }
 
 
-struct  Peercache__ClaimAnswer
+struct  Peercache__SlotReportResponse
 {
   ProtobufCMessage base;
-  size_t n_floors;
-  Peercache__CacheFloor **floors;
+  size_t n_clear_watermarks;
+  Peercache__CacheWatermark **clear_watermarks;
   ProtobufCBinaryData report;
 };
-#define PEERCACHE__CLAIM_ANSWER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__claim_answer__descriptor) \
+#define PEERCACHE__SLOT_REPORT_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__slot_report_response__descriptor) \
     , 0,NULL, {0,NULL} }
 
 
-struct  Peercache__Ownership
+struct  Peercache__SlotsSince
 {
   ProtobufCMessage base;
   uint64_t since;
   ProtobufCBinaryData slots;
 };
-#define PEERCACHE__OWNERSHIP__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__ownership__descriptor) \
+#define PEERCACHE__SLOTS_SINCE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__slots_since__descriptor) \
     , 0, {0,NULL} }
 
 
-struct  Peercache__CacheFloor
+struct  Peercache__CacheWatermark
 {
   ProtobufCMessage base;
   ProtobufCBinaryData cache;
   uint64_t clock;
   uint32_t origin;
 };
-#define PEERCACHE__CACHE_FLOOR__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__cache_floor__descriptor) \
+#define PEERCACHE__CACHE_WATERMARK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__cache_watermark__descriptor) \
     , {0,NULL}, 0, 0 }
 
 
@@ -283,7 +283,7 @@ struct  Peercache__Pull
     , 0,NULL, 0, 0 }
 
 
-struct  Peercache__Page
+struct  Peercache__TransferBatch
 {
   ProtobufCMessage base;
   size_t n_caches;
@@ -293,10 +293,10 @@ struct  Peercache__Page
   uint32_t slots;
   uint32_t next;
   size_t n_watermarks;
-  Peercache__CacheFloor **watermarks;
+  Peercache__CacheWatermark **watermarks;
 };
-#define PEERCACHE__PAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__page__descriptor) \
+#define PEERCACHE__TRANSFER_BATCH__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__transfer_batch__descriptor) \
     , 0,NULL, 0,NULL, 0, 0, 0,NULL }
 
 
@@ -304,12 +304,12 @@ struct  Peercache__Bucket
 {
   ProtobufCMessage base;
   uint32_t index;
-  uint64_t floor_clock;
-  uint32_t floor_origin;
+  uint64_t watermark_clock;
+  uint32_t watermark_origin;
   size_t n_entries;
   Peercache__Entry **entries;
-  size_t n_gathered;
-  Peercache__Entry **gathered;
+  size_t n_cache_watermarks;
+  Peercache__Entry **cache_watermarks;
 };
 #define PEERCACHE__BUCKET__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__bucket__descriptor) \
@@ -341,10 +341,10 @@ struct  Peercache__Compare
   uint32_t *buckets;
   size_t n_words;
   uint32_t *words;
-  size_t n_floor_clocks;
-  uint64_t *floor_clocks;
-  size_t n_floor_origins;
-  uint32_t *floor_origins;
+  size_t n_watermark_clocks;
+  uint64_t *watermark_clocks;
+  size_t n_watermark_origins;
+  uint32_t *watermark_origins;
 };
 #define PEERCACHE__COMPARE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&peercache__compare__descriptor) \
@@ -385,14 +385,14 @@ struct  Peercache__OpenList
   ProtobufCMessage base;
   size_t n_voters;
   uint64_t *voters;
-  uint64_t entered;
-  size_t n_voted;
-  uint64_t *voted;
+  uint64_t adopted_at;
+  size_t n_voted_placements;
+  uint64_t *voted_placements;
   size_t n_voted_at;
   uint64_t *voted_at;
   uint64_t since;
-  size_t n_closers;
-  uint64_t *closers;
+  size_t n_closing_placements;
+  uint64_t *closing_placements;
   size_t n_slots;
   uint32_t *slots;
 };
@@ -401,23 +401,23 @@ struct  Peercache__OpenList
     , 0,NULL, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
 
 
-struct  Peercache__SealAnswer
+struct  Peercache__SealResponse
 {
   ProtobufCMessage base;
   ProtobufCBinaryData voting;
   size_t n_lists;
   Peercache__OpenList **lists;
-  size_t n_forgotten;
-  Peercache__Ownership **forgotten;
-  ProtobufCBinaryData founded;
-  size_t n_floors;
-  Peercache__CacheFloor **floors;
+  size_t n_discard_times;
+  Peercache__SlotsSince **discard_times;
+  ProtobufCBinaryData previously_voted;
+  size_t n_clear_watermarks;
+  Peercache__CacheWatermark **clear_watermarks;
   ProtobufCBinaryData empty;
-  ProtobufCBinaryData founding;
+  ProtobufCBinaryData bootstrapped;
   uint64_t since;
 };
-#define PEERCACHE__SEAL_ANSWER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&peercache__seal_answer__descriptor) \
+#define PEERCACHE__SEAL_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&peercache__seal_response__descriptor) \
     , {0,NULL}, 0,NULL, 0,NULL, {0,NULL}, 0,NULL, {0,NULL}, {0,NULL}, 0 }
 
 
@@ -436,7 +436,7 @@ struct  Peercache__Cache
 {
   ProtobufCMessage base;
   ProtobufCBinaryData name;
-  uint32_t type;
+  uint32_t fingerprint;
   uint32_t copies;
   uint32_t acked_by;
   uint64_t near_ms;
@@ -515,7 +515,7 @@ struct  Peercache__NearRemovals
 {
   ProtobufCMessage base;
   ProtobufCBinaryData cache;
-  uint64_t cleared;
+  uint64_t cleared_through;
   size_t n_tags;
   uint64_t *tags;
   size_t n_clocks;
@@ -551,24 +551,24 @@ void   peercache__gossip__init
 /* Peercache__Member methods */
 void   peercache__member__init
                      (Peercache__Member         *message);
-/* Peercache__Claim methods */
-void   peercache__claim__init
-                     (Peercache__Claim         *message);
-/* Peercache__ClaimAnswer methods */
-void   peercache__claim_answer__init
-                     (Peercache__ClaimAnswer         *message);
-/* Peercache__Ownership methods */
-void   peercache__ownership__init
-                     (Peercache__Ownership         *message);
-/* Peercache__CacheFloor methods */
-void   peercache__cache_floor__init
-                     (Peercache__CacheFloor         *message);
+/* Peercache__SlotReportRequest methods */
+void   peercache__slot_report_request__init
+                     (Peercache__SlotReportRequest         *message);
+/* Peercache__SlotReportResponse methods */
+void   peercache__slot_report_response__init
+                     (Peercache__SlotReportResponse         *message);
+/* Peercache__SlotsSince methods */
+void   peercache__slots_since__init
+                     (Peercache__SlotsSince         *message);
+/* Peercache__CacheWatermark methods */
+void   peercache__cache_watermark__init
+                     (Peercache__CacheWatermark         *message);
 /* Peercache__Pull methods */
 void   peercache__pull__init
                      (Peercache__Pull         *message);
-/* Peercache__Page methods */
-void   peercache__page__init
-                     (Peercache__Page         *message);
+/* Peercache__TransferBatch methods */
+void   peercache__transfer_batch__init
+                     (Peercache__TransferBatch         *message);
 /* Peercache__Bucket methods */
 void   peercache__bucket__init
                      (Peercache__Bucket         *message);
@@ -587,9 +587,9 @@ void   peercache__seal__init
 /* Peercache__OpenList methods */
 void   peercache__open_list__init
                      (Peercache__OpenList         *message);
-/* Peercache__SealAnswer methods */
-void   peercache__seal_answer__init
-                     (Peercache__SealAnswer         *message);
+/* Peercache__SealResponse methods */
+void   peercache__seal_response__init
+                     (Peercache__SealResponse         *message);
 /* Peercache__Caches methods */
 void   peercache__caches__init
                      (Peercache__Caches         *message);
@@ -637,23 +637,23 @@ typedef void (*Peercache__Gossip_Closure)
 typedef void (*Peercache__Member_Closure)
                  (const Peercache__Member *message,
                   void *closure_data);
-typedef void (*Peercache__Claim_Closure)
-                 (const Peercache__Claim *message,
+typedef void (*Peercache__SlotReportRequest_Closure)
+                 (const Peercache__SlotReportRequest *message,
                   void *closure_data);
-typedef void (*Peercache__ClaimAnswer_Closure)
-                 (const Peercache__ClaimAnswer *message,
+typedef void (*Peercache__SlotReportResponse_Closure)
+                 (const Peercache__SlotReportResponse *message,
                   void *closure_data);
-typedef void (*Peercache__Ownership_Closure)
-                 (const Peercache__Ownership *message,
+typedef void (*Peercache__SlotsSince_Closure)
+                 (const Peercache__SlotsSince *message,
                   void *closure_data);
-typedef void (*Peercache__CacheFloor_Closure)
-                 (const Peercache__CacheFloor *message,
+typedef void (*Peercache__CacheWatermark_Closure)
+                 (const Peercache__CacheWatermark *message,
                   void *closure_data);
 typedef void (*Peercache__Pull_Closure)
                  (const Peercache__Pull *message,
                   void *closure_data);
-typedef void (*Peercache__Page_Closure)
-                 (const Peercache__Page *message,
+typedef void (*Peercache__TransferBatch_Closure)
+                 (const Peercache__TransferBatch *message,
                   void *closure_data);
 typedef void (*Peercache__Bucket_Closure)
                  (const Peercache__Bucket *message,
@@ -673,8 +673,8 @@ typedef void (*Peercache__Seal_Closure)
 typedef void (*Peercache__OpenList_Closure)
                  (const Peercache__OpenList *message,
                   void *closure_data);
-typedef void (*Peercache__SealAnswer_Closure)
-                 (const Peercache__SealAnswer *message,
+typedef void (*Peercache__SealResponse_Closure)
+                 (const Peercache__SealResponse *message,
                   void *closure_data);
 typedef void (*Peercache__Caches_Closure)
                  (const Peercache__Caches *message,
@@ -711,19 +711,19 @@ extern const ProtobufCMessageDescriptor peercache__chunk__descriptor;
 extern const ProtobufCMessageDescriptor peercache__invalidation__descriptor;
 extern const ProtobufCMessageDescriptor peercache__gossip__descriptor;
 extern const ProtobufCMessageDescriptor peercache__member__descriptor;
-extern const ProtobufCMessageDescriptor peercache__claim__descriptor;
-extern const ProtobufCMessageDescriptor peercache__claim_answer__descriptor;
-extern const ProtobufCMessageDescriptor peercache__ownership__descriptor;
-extern const ProtobufCMessageDescriptor peercache__cache_floor__descriptor;
+extern const ProtobufCMessageDescriptor peercache__slot_report_request__descriptor;
+extern const ProtobufCMessageDescriptor peercache__slot_report_response__descriptor;
+extern const ProtobufCMessageDescriptor peercache__slots_since__descriptor;
+extern const ProtobufCMessageDescriptor peercache__cache_watermark__descriptor;
 extern const ProtobufCMessageDescriptor peercache__pull__descriptor;
-extern const ProtobufCMessageDescriptor peercache__page__descriptor;
+extern const ProtobufCMessageDescriptor peercache__transfer_batch__descriptor;
 extern const ProtobufCMessageDescriptor peercache__bucket__descriptor;
 extern const ProtobufCMessageDescriptor peercache__entry__descriptor;
 extern const ProtobufCMessageDescriptor peercache__compare__descriptor;
 extern const ProtobufCMessageDescriptor peercache__listing__descriptor;
 extern const ProtobufCMessageDescriptor peercache__seal__descriptor;
 extern const ProtobufCMessageDescriptor peercache__open_list__descriptor;
-extern const ProtobufCMessageDescriptor peercache__seal_answer__descriptor;
+extern const ProtobufCMessageDescriptor peercache__seal_response__descriptor;
 extern const ProtobufCMessageDescriptor peercache__caches__descriptor;
 extern const ProtobufCMessageDescriptor peercache__cache__descriptor;
 extern const ProtobufCMessageDescriptor peercache__tag_removals__descriptor;

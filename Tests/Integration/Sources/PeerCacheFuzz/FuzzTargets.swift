@@ -229,7 +229,7 @@ enum FuzzTarget: UInt8, CaseIterable {
             response.withWire { outbound.append($0) }
         case .gossip(let gossip):
             outbound.append(gossip)
-        case .taken(let chunks):
+        case .chunksAcknowledged(let chunks):
             outbound.append(acknowledgedChunks: chunks)
         case .cancel(let id):
             outbound.append(cancel: id)
