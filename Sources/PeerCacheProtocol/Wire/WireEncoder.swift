@@ -163,19 +163,3 @@ package enum WireEncoder {
         destination.storeBytes(of: UInt8(truncatingIfNeeded: value), toByteOffset: offset, as: UInt8.self)
     }
 }
-
-/// Returns an empty message, created with its type's protobuf-c `init` function.
-@inline(__always)
-func empty<Message>(_ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> Message {
-    withUnsafeTemporaryAllocation(of: Message.self, capacity: 1) { message in
-        initialize(message.baseAddress)
-        return message[0]
-    }
-}
-
-extension ProtobufCBinaryData {
-    /// Wraps the bytes without copying them. This is safe because protobuf-c does not write through the pointer while packing.
-    init(_ bytes: UnsafeRawBufferPointer) {
-        self.init(len: bytes.count, data: UnsafeMutablePointer(mutating: bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)))
-    }
-}

@@ -79,14 +79,3 @@ extension MemberUpdate {
         self.init(member, accuser: message.accuser, withRecord: hasRecord)
     }
 }
-
-extension UInt32 {
-    /// The result of `self - 1`, or `nil` if that does not fit in a byte.
-    var checkedDecrement: UInt8? { self == 0 ? nil : UInt8(exactly: self - 1) }
-}
-
-extension UnsafeRawBufferPointer {
-    init(_ data: ProtobufCBinaryData) {
-        self.init(start: data.len == 0 ? nil : data.data, count: data.data == nil ? 0 : data.len)
-    }
-}

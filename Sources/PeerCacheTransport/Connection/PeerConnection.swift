@@ -443,29 +443,3 @@ package final class PeerConnection: Sendable {
         state.frames.byteCount + state.gossip.byteCount < limits.outboundBytesMax
     }
 }
-
-/// Thread-safe traffic counters for the lifetime of one connection, used for metrics.
-package final class TrafficCounters: Sendable {
-    private let callCount = Atomic<UInt64>(0)
-    private let callTime = Atomic<UInt64>(0)
-    private let sent = Atomic<UInt64>(0)
-    private let received = Atomic<UInt64>(0)
-
-    package var calls: UInt64 { callCount.load(ordering: .relaxed) }
-    package var callNanoseconds: UInt64 { callTime.load(ordering: .relaxed) }
-    package var sentBytes: UInt64 { sent.load(ordering: .relaxed) }
-    package var receivedBytes: UInt64 { received.load(ordering: .relaxed) }
-
-    package func recordCall(nanoseconds: Int64) {
-        callCount.wrappingAdd(1, ordering: .relaxed)
-        callTime.wrappingAdd(UInt64(max(0, nanoseconds)), ordering: .relaxed)
-    }
-
-    func add(sent bytes: Int) {
-        sent.wrappingAdd(UInt64(bytes), ordering: .relaxed)
-    }
-
-    func add(received bytes: Int) {
-        received.wrappingAdd(UInt64(bytes), ordering: .relaxed)
-    }
-}

@@ -1,3 +1,6 @@
+package import PeerCacheCore
+package import PeerCacheProtocol
+
 /// A typed request from one peer to another.
 ///
 /// A request is sent in a ``Message``, which adds the cache, the key, and any content or body. The comment on each case says which

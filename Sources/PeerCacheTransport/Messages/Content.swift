@@ -1,3 +1,8 @@
+package import NIOCore
+package import PeerCacheCore
+package import PeerCacheProtocol
+package import PeerCacheStore
+
 /// The payload of a write, which replaces the key's stored entry.
 package enum Content: Sendable {
     case value(ByteBuffer, ttl: Duration?, isFill: Bool, tags: ValueTags = .empty)
@@ -99,38 +104,6 @@ package struct FoundValue: Sendable {
     }
 
     package var ttl: Duration? { ttlMilliseconds.map(Duration.init(milliseconds:)) }
-}
-
-/// An encoded key and its hash, which is computed with the cache's secret. The hash determines which peers store the key.
-@usableFromInline
-package struct HashedKey: Sendable {
-    @usableFromInline package let bytes: [UInt8]
-    @usableFromInline package let hash: UInt64
-
-    package init(bytes: [UInt8], hash: UInt64) {
-        self.bytes = bytes
-        self.hash = hash
-    }
-
-    package var slot: Slot { Slot(hash: hash) }
-
-    @inlinable
-    package func withView<Result>(_ body: (KeyView) throws -> Result) rethrows -> Result {
-        try bytes.withUnsafeBytes { try body(KeyView(bytes: $0, hash: hash)) }
-    }
-}
-
-/// A `HashedKey` that borrows its bytes, for example from a request's frame.
-@usableFromInline
-package struct KeyView {
-    package let bytes: UnsafeRawBufferPointer
-    package let hash: UInt64
-
-    @usableFromInline
-    package init(bytes: UnsafeRawBufferPointer, hash: UInt64) {
-        self.bytes = bytes
-        self.hash = hash
-    }
 }
 
 extension Duration {

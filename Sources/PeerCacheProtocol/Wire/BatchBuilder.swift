@@ -3,43 +3,6 @@ internal import CPeerCacheWire
 package import PeerCacheCore
 package import PeerCacheStore
 
-/// An entry of a transfer batch. Its pointers are valid only during the call that receives it.
-package struct WireEntry {
-    package enum Kind: UInt32, Sendable {
-        case value = 0
-        case tombstone = 1
-        /// The value is too large for the batch, and must be fetched individually.
-        case deferred = 2
-    }
-
-    /// The entry's cache, as an index into the list of cache names. ``PayloadDecoder/transferBatch(_:_:)`` provides that list.
-    package var cache: Int
-    package var key: UnsafeRawBufferPointer
-    package var value: UnsafeRawBufferPointer
-    package var tags = ValueTags.empty
-    package var stamp: Stamp
-    /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
-    package var ttlMilliseconds: UInt64?
-    package var kind: Kind
-}
-
-/// A request for a transfer batch of some slots.
-package struct PullRequest: Hashable, Sendable {
-    package static let slotsMax = 64
-
-    package var slots: [Slot]
-    /// The bucket at which to start in the first slot, in `0...7`.
-    package var bucket: Int
-    /// Whether only that one bucket is requested.
-    package var isBucketOnly: Bool
-
-    package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
-        self.slots = slots
-        self.bucket = bucket
-        self.isBucketOnly = isBucketOnly
-    }
-}
-
 /// Builds the transfer batch for a `PullRequest` by adding whole buckets until the batch is full.
 package struct BatchBuilder: ~Copyable {
     /// A batch accepts no more buckets after it reaches either of these targets. If it reaches the byte target in the middle of a bucket,
@@ -148,44 +111,5 @@ package struct BatchBuilder: ~Copyable {
             (page.n_watermarks, page.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
         }
         return head + bytes
-    }
-}
-
-extension [UInt8] {
-    mutating func append(littleEndian number: some FixedWidthInteger) {
-        Swift.withUnsafeBytes(of: number.littleEndian) { append(contentsOf: $0) }
-    }
-
-    mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
-        if count == 0 {
-            return
-        }  // All empty arrays share one buffer. Setting its count would be reported as a data race.
-        self += [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
-            if let base = buffer.baseAddress {
-                write(UnsafeMutableRawPointer(base))
-            }
-            initialized = count
-        }
-    }
-}
-
-extension EntryInfo {
-    /// The time to live in milliseconds, measured from the stamp. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)``
-    /// reproduces this entry's expiry.
-    package var ttlMilliseconds: UInt64? {
-        guard let expiry else { return nil }
-        let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
-        let milliseconds = ticks * Tick.milliseconds
-        return milliseconds - Swift.min(milliseconds, stamp.milliseconds % Tick.milliseconds)
-    }
-}
-
-/// Encodes a cached absence as a removal with a one-byte payload.
-package enum WireAbsence {
-    package static let value: [UInt8] = [1]
-
-    /// Whether a removal with this payload is a cached absence.
-    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool {
-        value.count == 1
     }
 }

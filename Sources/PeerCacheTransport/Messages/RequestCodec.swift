@@ -1,3 +1,8 @@
+internal import NIOCore
+internal import PeerCacheCore
+package import PeerCacheProtocol
+internal import PeerCacheStore
+
 // Maps a ``Request`` to the fields of a ``WireRequest`` and back. Several fields mean different things in different requests, because the
 // format has to stay compatible with released peers. Code outside this folder does not need to know how the fields are reused.
 

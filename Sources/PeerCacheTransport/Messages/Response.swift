@@ -1,3 +1,8 @@
+package import NIOCore
+package import PeerCacheCore
+package import PeerCacheProtocol
+package import PeerCacheStore
+
 /// The typed response to a ``Request``. `ResponseCodec.swift` maps the cases to the wire format.
 ///
 /// `nearNumber` is the sequence number of the last near-cache invalidation that the owner sent before this response. Zero means that the

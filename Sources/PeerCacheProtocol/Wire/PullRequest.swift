@@ -1,0 +1,18 @@
+package import PeerCacheCore
+
+/// A request for a transfer batch of some slots.
+package struct PullRequest: Hashable, Sendable {
+    package static let slotsMax = 64
+
+    package var slots: [Slot]
+    /// The bucket at which to start in the first slot, in `0...7`.
+    package var bucket: Int
+    /// Whether only that one bucket is requested.
+    package var isBucketOnly: Bool
+
+    package init(slots: [Slot], bucket: Int, isBucketOnly: Bool = false) {
+        self.slots = slots
+        self.bucket = bucket
+        self.isBucketOnly = isBucketOnly
+    }
+}

@@ -1,0 +1,68 @@
+/// The bits of `Request.flags`. Their meaning depends on the kind of request.
+package struct RequestFlags: OptionSet, Sendable {
+    package let rawValue: UInt32
+
+    package init(rawValue: UInt32) {
+        self.rawValue = rawValue
+    }
+
+    // Other modules would call the unspecialized versions of these methods that `OptionSet` provides.
+    package func contains(_ flags: RequestFlags) -> Bool {
+        rawValue & flags.rawValue == flags.rawValue
+    }
+
+    package mutating func formUnion(_ flags: RequestFlags) {
+        self = RequestFlags(rawValue: rawValue | flags.rawValue)
+    }
+
+    /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
+    package static var none: RequestFlags { RequestFlags(rawValue: 0) }
+    /// The owner is unresponsive, so the receiving replica should answer the read from its store, without loading.
+    package static let fallback = RequestFlags(rawValue: 1)
+    /// The write is a removal.
+    package static let tombstone = RequestFlags(rawValue: 2)
+    /// In a `replicate` request, means that the value came from a loader and is subject to the admission policy.
+    package static let fill = RequestFlags(rawValue: 4)
+    /// Marks a request that is part of a slot transfer. A `get` that also has the `fallback` flag returns the key's entry, or the latest
+    /// known stamp if there is no entry. A `pull` treats a slot as absent if the receiver stores it only for strict caches.
+    package static let transfer = RequestFlags(rawValue: 8)
+    /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
+    package static let wantsValue = RequestFlags(rawValue: 16)
+    /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
+    package static let usesNear = RequestFlags(rawValue: 1 << 16)
+    /// Asks for the value only if it fits in the response's frame. The caller fetches a larger value later, from an up-to-date replica.
+    package static let onlyIfSmall = RequestFlags(rawValue: 1 << 17)
+    /// In a `pull` or a `fallback` read, asks for expired values too. The sender keeps them for the same time as the receiver.
+    package static let allowsExpired = RequestFlags(rawValue: 1 << 18)
+    /// In a strict cache's `get` request, asks the owner to refresh the value that has the request's stamp. No response is sent.
+    package static let refresh = RequestFlags(rawValue: 1 << 19)
+    /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
+    package static let callerLoads = RequestFlags(rawValue: 1 << 20)
+    /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also set,
+    /// the caller loaded a value that is too large to send.
+    package static let unstored = RequestFlags(rawValue: 1 << 21)
+    /// In an `endLease` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
+    /// abandoned the load instead.
+    package static let failed = RequestFlags(rawValue: 1 << 22)
+    /// In a `compareAndSet` request, means that the new value keeps the expiry of the old one.
+    package static let preservesExpiry = RequestFlags(rawValue: 1 << 24)
+    /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `compareAndSet` request, means
+    /// that the caller releases the lock without writing.
+    package static let updateLock = RequestFlags(rawValue: 1 << 25)
+    // Do not reuse bit 26, which commit 2917800d sets.
+    /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
+    package static let callerLoadsIfOwnerCannot = RequestFlags(rawValue: 1 << 27)
+    /// In a `compareAndSet` request, means that the new value keeps the tags of the old one.
+    package static let preservesTags = RequestFlags(rawValue: 1 << 28)
+    /// In a `clear` request, means that the sender is in another region. The sender notifies all other regions itself.
+    package static let fromRegion = RequestFlags(rawValue: 1 << 29)
+    /// In a `readForUpdate` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
+    /// key's update lock. An owner running an older version may grant the lock anyway.
+    package static let readOnly = RequestFlags(rawValue: 1 << 30)
+    /// All flags that this version knows.
+    package static let all: RequestFlags = [
+        .fallback, .tombstone, .fill, .transfer, .wantsValue, .usesNear, .onlyIfSmall, .allowsExpired, .refresh, .callerLoads, .unstored,
+        .failed,
+        .preservesExpiry, .updateLock, .callerLoadsIfOwnerCannot, .preservesTags, .fromRegion, .readOnly,
+    ]
+}

@@ -1,0 +1,172 @@
+/// The operation that a request asks for. The raw values are sent on the wire, so they can be added but never changed.
+/// `code-map.md, "Adding a request type"` lists the files to change for a new kind.
+package enum RequestKind: UInt32, Sendable {
+    /// Reads one key. The owner loads it on a miss.
+    case get = 1
+    /// Reads several keys from one owner. The payload is a ``WireKeys``, and the response is a ``WireItems`` that omits large values.
+    case getMany = 2
+    /// Stores a value. The owner creates the stamp.
+    case set = 3
+    /// Removes a key. The owner creates the stamp.
+    case remove = 4
+    /// Replicates a value or tombstone from the owner, with its stamp.
+    case replicate = 5
+    /// Returns the receiver's clock reading, which the first round of `removeAll` needs. It also returns the receiver's replication
+    /// progress, which the caller's journal needs. The request has no side effects, so it is also used to probe an unresponsive peer.
+    case readClock = 6
+    /// Raises a cache's watermark to the stamp, in the second round of `removeAll`.
+    case clear = 7
+    /// Returns the metadata of a key's entry, without reading or loading the value.
+    case inspect = 8
+    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `SlotReportRequest`. The response is a `SlotReportResponse`.
+    case slotReport = 9
+    /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `TransferBatch`.
+    case pull = 10
+    /// Asks which buckets differ. The payload is a `Compare`, and the response is a `Compare` that lists only the differing buckets.
+    case compare = 11
+    /// Asks a voter to stop voting under all earlier placements. The payload is a `Seal`, and the response is a `SealResponse`.
+    case seal = 12
+    /// Reads a key of a strict cache from one voter. The response counts as a vote only for the placement that the request names.
+    case quorumRead = 13
+    /// Stores a strict cache's write at one voter. The response counts as a vote only for the placement that the request names.
+    case quorumStore = 14
+    /// Sends the owner a value that the caller loaded under a lease. The stamp identifies the old value that came with the lease.
+    case endLease = 21
+    /// Removes a key's entry if it is older than the stamp. The stamp belongs to a write that a former owner acknowledged, but may not have
+    /// replicated before it died.
+    case removeOlder = 20
+    /// Reads a key's entry and latest known stamp from its owner, without loading it.
+    case readForUpdate = 24
+    /// Sets or removes a key, provided that it has not changed since the caller's `readForUpdate` request. The `tombstone` flag selects a removal.
+    case compareAndSet = 25
+    /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
+    case listKeys = 26
+    /// Announces the sender's caches in a ``WireCaches``. A receiver that has not registered them starts storing and serving their values.
+    case announceCaches = 28
+    /// Returns the peer's status as JSON for admin pages. It is only displayed, and peers do not act on it.
+    case status = 30
+    /// Tells the owner that another region has written a key. The owner removes its value unless the value matches `digest`. A digest of
+    /// zero means that the write was a removal. The request works differently if `expectedStamp` is set. The owner then checks that the key
+    /// still has that stamp, and if so stores the request's value, if there is one.
+    case invalidateFromRegion = 31
+    /// Invalidates buckets that another region has written to. The payload is a ``BucketSet``.
+    case invalidateBuckets = 32
+    /// Passes on the bucket invalidations that a leaving peer has not sent yet. The payload is a ``BucketSet``. The `cache` field names the
+    /// region that must receive them.
+    case handOffDirtyBuckets = 33
+
+    /// Sets several keys, or removes them if the `tombstone` flag is set. The payload is a ``WirePairs``. The response has the first
+    /// write's stamp and one byte per key. A byte of 1 means that the key must be retried individually.
+    case writeMany = 34
+    /// Compares the stamps of an `Everywhere` value. If the receiver's value is newer, the receiver returns it. If it is older, the
+    /// receiver catches up before it responds.
+    case compareEverywhere = 35
+    /// Renews the sender's ``OwnershipLease``. The receiver responds with `notOwner` if it has declared the sender dead.
+    case renewLease = 50
+    /// Tells a replica which keys have been read at the owner. The payload contains the key hashes of a ``RecentReads/Notice``.
+    case reportReads = 51
+    /// Renews the sender's near-cache entries. The payload is a ``NearRenewal``, and the response is a ``NearConfirmation``.
+    case renewNear = 52
+    /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
+    case removeTags = 60
+    /// Locks and reads the keys in a ``WireKeys`` for a transaction. `updateLock` is the transaction's ID, or zero to read without locking.
+    /// `ttlMilliseconds` is the caller's timeout. The request can have the `wantsValue` and `readOnly` flags. The response is a `LockReply`,
+    /// which may stop before the end of the key list.
+    case lock = 80
+    /// Releases the locks of the transaction whose ID is in `updateLock`. The payload is a ``WireKeys``.
+    case unlock = 81
+    /// Responds with `conflict` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
+    case validate = 82
+    /// Counts a request against a rate limit at the key's owner. The payload is a `RateLimitRequest`, and the response a `RateLimitAnswer`.
+    case takeFromRateLimit = 90
+    /// Delivers a channel's message, or a notice about the sender's messages. The payload is a `ChannelPacket`. No response is sent.
+    case publish = 91
+
+    /// Whether the request's payload is an application value.
+    package var carriesValue: Bool {
+        switch self {
+        case .set, .replicate, .quorumStore, .endLease, .compareAndSet:
+            true
+        default:
+            false
+        }
+    }
+}
+
+extension RequestKind: CustomStringConvertible {
+    /// The operation's name in traces. Users search for these names, so they do not follow the names of the cases.
+    package var description: String {
+        switch self {
+        case .get:
+            "get"
+        case .getMany:
+            "getMany"
+        case .set:
+            "set"
+        case .remove:
+            "remove"
+        case .replicate:
+            "apply"
+        case .readClock:
+            "readClock"
+        case .clear:
+            "clearCache"
+        case .inspect:
+            "inspect"
+        case .slotReport:
+            "claim"
+        case .pull:
+            "pull"
+        case .compare:
+            "compare"
+        case .seal:
+            "seal"
+        case .quorumRead:
+            "read"
+        case .quorumStore:
+            "store"
+        case .endLease:
+            "fill"
+        case .removeOlder:
+            "removeOlder"
+        case .readForUpdate:
+            "look"
+        case .compareAndSet:
+            "change"
+        case .listKeys:
+            "keys"
+        case .announceCaches:
+            "introduce"
+        case .status:
+            "status"
+        case .invalidateFromRegion:
+            "outdate"
+        case .invalidateBuckets:
+            "outdateBuckets"
+        case .handOffDirtyBuckets:
+            "owe"
+        case .writeMany:
+            "setMany"
+        case .compareEverywhere:
+            "everywhere"
+        case .renewLease:
+            "renewLease"
+        case .reportReads:
+            "noteReads"
+        case .renewNear:
+            "renewNear"
+        case .removeTags:
+            "removeTags"
+        case .lock:
+            "lock"
+        case .unlock:
+            "unlock"
+        case .validate:
+            "validate"
+        case .takeFromRateLimit:
+            "take"
+        case .publish:
+            "publish"
+        }
+    }
+}

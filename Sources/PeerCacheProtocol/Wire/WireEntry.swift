@@ -1,0 +1,43 @@
+package import PeerCacheCore
+package import PeerCacheStore
+
+/// An entry of a transfer batch. Its pointers are valid only during the call that receives it.
+package struct WireEntry {
+    package enum Kind: UInt32, Sendable {
+        case value = 0
+        case tombstone = 1
+        /// The value is too large for the batch, and must be fetched individually.
+        case deferred = 2
+    }
+
+    /// The entry's cache, as an index into the list of cache names. ``PayloadDecoder/transferBatch(_:_:)`` provides that list.
+    package var cache: Int
+    package var key: UnsafeRawBufferPointer
+    package var value: UnsafeRawBufferPointer
+    package var tags = ValueTags.empty
+    package var stamp: Stamp
+    /// The time to live, measured from the stamp, or `nil` if the entry does not expire.
+    package var ttlMilliseconds: UInt64?
+    package var kind: Kind
+}
+
+extension EntryInfo {
+    /// The time to live in milliseconds, measured from the stamp. Passing it to ``ByteStore/apply(_:_:value:tags:stamp:ttl:kind:now:)``
+    /// reproduces this entry's expiry.
+    package var ttlMilliseconds: UInt64? {
+        guard let expiry else { return nil }
+        let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
+        let milliseconds = ticks * Tick.milliseconds
+        return milliseconds - Swift.min(milliseconds, stamp.milliseconds % Tick.milliseconds)
+    }
+}
+
+/// Encodes a cached absence as a removal with a one-byte payload.
+package enum WireAbsence {
+    package static let value: [UInt8] = [1]
+
+    /// Whether a removal with this payload is a cached absence.
+    package static func isAbsence(by value: UnsafeRawBufferPointer) -> Bool {
+        value.count == 1
+    }
+}
