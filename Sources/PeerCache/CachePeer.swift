@@ -135,7 +135,7 @@ public final class CachePeer: Service, Sendable {
     static func identity(
         _ configuration: TransportConfiguration,
         _ cluster: Cluster,
-        _ handler: any PeerRequestHandler,
+        _ handler: any MessageHandler,
         _ broadcast: EventBroadcast
     ) -> Identity {
         let (refutations, refutationSignal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))

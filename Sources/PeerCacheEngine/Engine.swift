@@ -101,20 +101,18 @@ package final class Engine: Sendable {
         )
     }
 
-    package func makeRequestHandler() -> any PeerRequestHandler {
+    package func makeRequestHandler() -> any MessageHandler {
         let removals = RemovalServer(cluster: cluster, store: store, caches: caches, callers: callers, tagForwarder: tagForwarder)
-        return MessageDecoder(
-            RequestServer(
-                cluster: cluster,
-                caches: caches,
-                callers: callers,
-                replicator: replicator,
-                replication: writes.replication,
-                coherence: coherence,
-                nearRenewals: nearRenewals,
-                removals: removals,
-                plugins: plugins
-            )
+        return RequestServer(
+            cluster: cluster,
+            caches: caches,
+            callers: callers,
+            replicator: replicator,
+            replication: writes.replication,
+            coherence: coherence,
+            nearRenewals: nearRenewals,
+            removals: removals,
+            plugins: plugins
         )
     }
 

@@ -5,8 +5,9 @@ package final class Cluster: Sendable {
     package let name: String
     package let isObserver: Bool
     package let requestTimeout: Duration
-    /// The maximum size of a value in bytes. The description names the setting that imposes this limit, and appears in error messages.
+    /// The maximum size of a value in bytes.
     package let valueBytesMax: Int
+    /// Names the setting that imposes ``valueBytesMax``, for error messages.
     package let valueLimitDescription: String
     package let clock: ClusterClock
     package let logger: Logger
@@ -81,43 +82,32 @@ package final class Cluster: Sendable {
             counters.add(.peerErrors)
             return .unanswered(.unreachable)
         }
+
         let now = ClusterClock.monotonicNanoseconds
         let timeout = limit.timeout(at: now)
         // Fail fast once the deadline has passed. Otherwise, each remaining key of a batch would wait for an unresponsive peer.
         let failsIfUnresponsive = failsIfUnresponsive || now >= limit.deadline
-        let mustSend =
-            if case .replicate = message.request {
-                true
-            } else {
-                false
-            }
-        // A rate limiter must return a decision even to a cancelled caller, and only the owner's decision is exact.
-        let ignoresCancellation =
-            if case .takeFromRateLimit = message.request {
-                true
-            } else {
-                false
-            }
+
         var measured = MeasuredCall(connection, startedAt: now, cluster: name)
-        let result = await connection.call(
+        let response = await connection.call(
             nowNanoseconds: now,
             deadlineNanoseconds: now &+ timeout,
             large: message.content?.large,
-            mustSend: mustSend,
-            ignoresCancellation: ignoresCancellation,
+            cancellation: message.request.cancellationPolicy,
             isAbandoned: isAbandoned,
             failsFastIfUnresponsive: failsIfUnresponsive,
             silenceLimit: limit.silenceLimit(at: now)
         ) { id, frames in
-            measured.encode(into: &frames) {
-                message.encode(id: id, timeoutMilliseconds: RequestTimeout.milliseconds(of: timeout), into: &$0)
+            measured.encode(into: &frames) { frames in
+                message.encode(id: id, timeoutMilliseconds: RequestTimeout.milliseconds(of: timeout), into: &frames)
             }
         }
-        measured.end(result, callDurations)
-        if case .failure(let error) = result, error != .cancelled {
+        measured.end(with: response, recordingIn: callDurations)
+
+        if case .unanswered(let error) = response, error != .cancelled {
             counters.add(.peerErrors)
         }
-        return Response(result, to: measured.kind)
+        return response
     }
 
     /// Sends a request without waiting for a response. Returns false if there is no connection or its queue is full.
@@ -148,6 +138,8 @@ package final class Cluster: Sendable {
 
     // MARK: Connections
 
+    private static let onDemandConnectTimeout = Duration.milliseconds(500)
+
     /// Opens any missing connections to `peers`. Observers need this because they open most connections on demand.
     package func connectIfNeeded(_ peers: [PeerID]) async {
         let missing = peers.filter { !isConnected(to: $0) }
@@ -155,7 +147,7 @@ package final class Cluster: Sendable {
             lifecycle.transport?.connect(to: peer)
         }
         for peer in missing {
-            await waitForConnection(to: peer, orChangeOf: routing.digest, within: .milliseconds(500))
+            await waitForConnection(to: peer, orChangeOf: routing.digest, within: Self.onDemandConnectTimeout)
         }
     }
 
@@ -191,27 +183,17 @@ package final class Cluster: Sendable {
     }
 }
 
-extension PeerConnection {
-    /// Sends a request without waiting for a response. Returns false if the queue is full.
-    @discardableResult
-    package func post(_ message: Message) -> Bool {
-        post(large: message.content?.large) { id, frames in message.encode(id: id, timeoutMilliseconds: 0, into: &frames) }
-    }
-
-    /// Sends a small request without starting a task. `completion` may run on any thread.
-    /// - Parameter deadline: In monotonic nanoseconds.
-    package func call(
-        _ message: Message,
-        until deadline: Int64,
-        ignoresRequestLimit: Bool = false,
-        completion: @escaping @Sendable (Response) -> Void
-    ) {
-        let now = ClusterClock.monotonicNanoseconds
-        let kind = message.kind
-        call(nowNanoseconds: now, deadlineNanoseconds: deadline, ignoresRequestLimit: ignoresRequestLimit) {
-            completion(Response($0, to: kind))
-        } _: { id, frames in
-            message.encode(id: id, timeoutMilliseconds: UInt32(clamping: max(1, (deadline - now) / 1_000_000)), into: &frames)
+extension Request {
+    fileprivate var cancellationPolicy: PeerConnection.CancellationPolicy {
+        switch self {
+        case .replicate:
+            // The owner has already stored the write, so its replicas need it whether or not the caller is still waiting.
+            .sendAnyway
+        case .takeFromRateLimit:
+            // A rate limiter must return a decision even to a cancelled caller, and only the owner's decision is exact.
+            .ignore
+        default:
+            .abort
         }
     }
 }

@@ -1,5 +1,5 @@
-// PeerCacheRPC gives the engine and its plug-ins access to the network and the clock. It defines the typed requests and responses that
-// peers exchange, and the codec that maps them to the wire format.
+// PeerCacheRPC gives the engine and its plug-ins access to the network and the clock. It routes the transport's typed requests to
+// other peers, and adds deadlines, metrics and tracing.
 // Start with ``Cluster``, which routes and sends the requests of all higher modules.
 
 // Higher modules use these imports throughout, so they are re-exported here. They are not visible to users of `PeerCache`.

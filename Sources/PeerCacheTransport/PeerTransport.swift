@@ -1,6 +1,6 @@
 // PeerCacheTransport implements the networking between peers on SwiftNIO. `PeerTransport` listens, dials and drives the membership
 // protocol. Each channel performs the handshake, optionally inside TLS, and becomes a `PeerConnection` that carries requests and gossip.
-// Higher layers find connections in the `ConnectionDirectory` and serve requests through a `PeerRequestHandler`.
+// Higher layers find connections in the `ConnectionDirectory` and serve requests through a `MessageHandler`.
 
 internal import Logging
 internal import NIOCore
@@ -26,7 +26,7 @@ package final class PeerTransport: Sendable {
     let configuration: TransportConfiguration
     package let clock: ClusterClock
     package let directory: ConnectionDirectory
-    let requestHandler: any PeerRequestHandler
+    let requestHandler: any MessageHandler
 
     /// The stream of member lists. Only the newest is buffered, because the placement is built from the latest one.
     package let views: AsyncStream<MembershipView>
@@ -89,7 +89,7 @@ package final class PeerTransport: Sendable {
         _ configuration: TransportConfiguration,
         clock: ClusterClock,
         directory: ConnectionDirectory,
-        requestHandler: any PeerRequestHandler,
+        requestHandler: any MessageHandler,
         onEvent: @escaping EventHandler = { _, _ in },
         onOutcome: @escaping OutcomeHandler = { _, _ in }
     ) {

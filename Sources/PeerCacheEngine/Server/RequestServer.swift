@@ -36,6 +36,10 @@ final class RequestServer: MessageHandler {
     }
 
     func handle(_ message: IncomingMessage) {
+        message.withCallerTrace { dispatch(message) }
+    }
+
+    private func dispatch(_ message: IncomingMessage) {
         let reply = message.reply
         func request(isForOwner: Bool) -> CacheRequest? {
             callers.accept(message, isForOwner: isForOwner)

@@ -19,6 +19,9 @@ extension ProtobufCBinaryData {
 }
 
 extension UnsafeRawBufferPointer {
+    /// The value of a bytes field that is not set.
+    @inlinable package static var empty: Self { Self(start: nil, count: 0) }
+
     init(_ data: ProtobufCBinaryData) {
         self.init(start: data.len == 0 ? nil : data.data, count: data.data == nil ? 0 : data.len)
     }

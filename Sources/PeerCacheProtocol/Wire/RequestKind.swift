@@ -69,11 +69,10 @@ package enum RequestKind: UInt32, Sendable {
     case renewNear = 52
     /// Removes the values that have any of the given tags. The payload is a ``WireTagRemovals``.
     case removeTags = 60
-    /// Locks and reads the keys in a ``WireKeys`` for a transaction. `updateLock` is the transaction's ID, or zero to read without locking.
-    /// `ttlMilliseconds` is the caller's timeout. The request can have the `wantsValue` and `readOnly` flags. The response is a `LockReply`,
-    /// which may stop before the end of the key list.
+    /// Locks and reads the keys in a ``WireKeys`` for a transaction. If `transaction` is zero, the keys are read without locking. The
+    /// request can have the `wantsValue` and `readOnly` flags. The response is a `LockReply`, which may stop before the end of the keys.
     case lock = 80
-    /// Releases the locks of the transaction whose ID is in `updateLock`. The payload is a ``WireKeys``.
+    /// Releases the locks of the transaction whose ID is in `transaction`. The payload is a ``WireKeys``.
     case unlock = 81
     /// Responds with `conflict` if one of the ``WireKeys`` is locked for writing, or has been written since `expectedStamp`.
     case validate = 82

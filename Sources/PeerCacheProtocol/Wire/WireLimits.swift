@@ -4,6 +4,10 @@ package enum WireLimits {
     package static let frameBytesMax = 320 * 1024
     /// Larger values are sent in chunks of this size.
     package static let chunkBytes = 256 * 1024
+    /// The longest time to live. The wire adds 1 to every TTL, so that zero can mean that there is none.
+    package static let ttlMillisecondsMax = UInt64.max - 1
+    /// The size of the big-endian length that precedes each frame.
+    package static let frameLengthBytes = 4
     package static let keyBytesMax = 1024
     /// Callers stop waiting for a peer that has been unresponsive for this long, even if their deadline is later.
     package static let unresponsiveMilliseconds: UInt64 = 2_500

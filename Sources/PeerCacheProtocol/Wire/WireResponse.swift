@@ -4,34 +4,63 @@ package import PeerCacheCore
 package struct WireResponse {
     package var id: UInt64
     package var status: ResponseStatus
-    package var value = UnsafeRawBufferPointer(start: nil, count: 0)
+    package var value = UnsafeRawBufferPointer.empty
+    /// The remaining time to live, or `nil` if the entry does not expire.
     package var ttlMilliseconds: UInt64?
     package var stamp = Stamp.zero
+    /// The size of a value that follows in chunks, or zero if the value is inline.
     package var chunkedBytes: UInt64 = 0
-    package var message = UnsafeRawBufferPointer(start: nil, count: 0)
+    /// A human-readable description, in UTF-8.
+    package var message = UnsafeRawBufferPointer.empty
+    /// If the status is `notOwner`, the digest of the responding peer's placement.
     package var placement: UInt64 = 0
     /// The number of the last invalidation sent before this response. Zero means that the value must not enter the near cache.
-    ///
-    /// Two responses reuse this field. A `readForUpdate` response stores the caller's update lock token here.
-    /// An `invalidateFromRegion` response stores 1 here if the key may have been written in the responding peer's region too.
     package var nearNumber: UInt64 = 0
     /// If the status is `load`, the caller's lease to load the key.
     package var lease: UInt64 = 0
     /// The responding peer has replicated all its writes up to this clock reading.
     package var replicatedThrough: UInt64 = 0
-    /// The reason why the key was not cached when the request arrived. It is set even if a `get` then loaded the key. If `inspect` finds no
-    /// value, two other fields add detail. `ttlMilliseconds` says how long ago the value was dropped, and `stamp` is the removal's stamp.
+    /// The reason why the key was not cached when the request arrived. It is set even if a `get` then loaded the key.
     package var miss: WireMiss?
     /// The entry's source version, in caches that have them.
     package var sourceVersion: UInt64 = 0
     /// Whether the value is a stored entry that has expired.
     package var isExpired = false
     /// The value's tags.
-    package var tags = UnsafeRawBufferPointer(start: nil, count: 0)
+    package var tags = UnsafeRawBufferPointer.empty
 
     package init(id: UInt64, status: ResponseStatus) {
         self.id = id
         self.status = status
+    }
+}
+
+// MARK: Reused fields
+
+// Released peers use some fields for several purposes. Each further meaning has an accessor here. Give new data a field of its own.
+extension WireResponse {
+    /// In the response to `readForUpdate`, the token of the caller's update lock, or zero if the caller holds no lock.
+    package var updateLock: UInt64 {
+        get { nearNumber }
+        set { nearNumber = newValue }
+    }
+
+    /// In the response to `invalidateFromRegion`, whether the key may have been written in the responding peer's region too.
+    package var mayConflict: Bool {
+        get { nearNumber != 0 }
+        set { nearNumber = newValue ? 1 : 0 }
+    }
+
+    /// In the response to `compareEverywhere`, the schema of the responding peer's value.
+    package var schema: UInt64 {
+        get { sourceVersion }
+        set { sourceVersion = newValue }
+    }
+
+    /// If `inspect` has found no value, how long ago the value was dropped.
+    package var millisecondsSinceRemoval: UInt64? {
+        get { ttlMilliseconds }
+        set { ttlMilliseconds = newValue }
     }
 }
 

@@ -15,7 +15,8 @@ package final class AcceptPause: ChannelInboundHandler {
 
     package func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard isShortage(error) else {
-            return context.fireErrorCaught(error)
+            context.fireErrorCaught(error)
+            return
         }
         let channel = context.channel
         try? channel.syncOptions?.setOption(.autoRead, value: false)

@@ -6,7 +6,8 @@ extension Channel {
     /// unread, the kernel would send a reset, and the peer might miss the goodbye. Must be called on the event loop.
     func close(after last: ByteBuffer?, within limit: Duration) {
         guard let last else {
-            return close(promise: nil)
+            close(promise: nil)
+            return
         }
         let deadline = eventLoop.scheduleTask(in: .nanoseconds(limit.nanosecondsSaturating)) { self.close(promise: nil) }
         closeFuture.whenComplete { _ in deadline.cancel() }

@@ -5,59 +5,100 @@ internal import PeerCacheProtocol
 
 /// Establishes a connection by performing the handshake and then exchanging hello frames.
 extension PeerChannelHandler {
+    /// Whether a handshake step has consumed its message, so that the next step can run.
+    private enum Progress {
+        case advanced
+        /// The message is incomplete, or the handshake has failed.
+        case stopped
+    }
+
+    /// The interval between checks for timeouts.
+    private static let sweepIntervalNanoseconds: UInt64 = 100_000_000
+
+    /// Consumes the handshake's bytes. If the handshake finishes, `bytes` contains whatever followed it.
     func processHandshake(_ bytes: inout ByteBuffer, _ context: ChannelHandlerContext) {
         handshakeBytes.writeBuffer(&bytes)
-        while true {
+        var progress = Progress.advanced
+        while progress == .advanced {
             switch phase {
-            case .dialing(var handshake):
-                if handshakeBytes.readableBytesView.starts(with: "HTTP/".utf8) {
-                    return fail(.foreign(.http), context)
-                }
-                guard let answer = handshakeBytes.readBytes(length: HandshakeSize.answer) else { return }
-                do throws(HandshakeError) {
-                    let (finish, result) = try handshake.handle(answer: answer)
-                    if transport.isSelfDial(id, result.peer) {
-                        return fail(.foreign(.isSelf), context)
-                    }
-                    completeHandshake(result, sending: finish, context)
-                } catch {
-                    return fail(.foreign(ForeignReason(error)), context)
-                }
-            case .listening(var handshake, hasAnswered: false):
-                if handshakeBytes.readableBytesView.first == Preface.tls {
-                    write(Preface.alert, context)
-                    return fail(.foreign(.encryption), context)
-                }
-                guard let hello = handshakeBytes.readBytes(length: HandshakeSize.hello) else { return }
-                if let refusal = handshake.refusal(of: hello) {
-                    return refuse(refusal, context)
-                }
-                let host = context.remoteAddress?.ipAddress ?? ""
-                guard !handshake.needsKeyAgreement || transport.allowsKeyAgreement(with: host) else {
-                    return fail(.timedOut, context)
-                }
-                switch handshake.handle(hello: hello) {
-                case .answer(let answer):
-                    transport.recordHello(hello)
-                    // Set the phase before writing. A failed write sets the phase to `.ended` at once, and we must not overwrite that.
-                    phase = .listening(handshake, hasAnswered: true)
-                    write(answer, context)
-                case let step:
-                    return refuse(step, context)
-                }
-            case .listening(var handshake, hasAnswered: true):
-                guard let finish = handshakeBytes.readBytes(length: HandshakeSize.finish) else { return }
-                do throws(HandshakeError) {
-                    completeHandshake(try handshake.handle(finish: finish), sending: [], context)
-                } catch {
-                    return fail(.foreign(ForeignReason(error)), context)
-                }
+            case .dialing(let handshake):
+                progress = readAnswer(handshake, context)
+            case .listening(let handshake, hasAnswered: false):
+                progress = readHandshakeHello(handshake, context)
+            case .listening(let handshake, hasAnswered: true):
+                progress = readFinish(handshake, context)
             case .hello, .open, .ended:
-                // Any bytes after the handshake belong to frames.
                 bytes = handshakeBytes
                 handshakeBytes = ByteBuffer()
                 return
             }
+        }
+    }
+
+    private func readAnswer(_ handshake: DialerHandshake, _ context: ChannelHandlerContext) -> Progress {
+        if handshakeBytes.readableBytesView.starts(with: "HTTP/".utf8) {
+            fail(.foreign(.http), context)
+            return .stopped
+        }
+        guard let answer = handshakeBytes.readBytes(length: HandshakeSize.answer) else { return .stopped }
+
+        var handshake = handshake
+        do throws(HandshakeError) {
+            let (finish, result) = try handshake.handle(answer: answer)
+            if transport.isSelfDial(id, result.peer) {
+                fail(.foreign(.isSelf), context)
+                return .stopped
+            }
+            completeHandshake(result, sending: finish, context)
+            return .advanced
+        } catch {
+            fail(.foreign(ForeignReason(error)), context)
+            return .stopped
+        }
+    }
+
+    private func readHandshakeHello(_ handshake: ListenerHandshake, _ context: ChannelHandlerContext) -> Progress {
+        if handshakeBytes.readableBytesView.first == Preface.tls {
+            write(Preface.alert, context)
+            fail(.foreign(.encryption), context)
+            return .stopped
+        }
+        guard let hello = handshakeBytes.readBytes(length: HandshakeSize.hello) else { return .stopped }
+
+        var handshake = handshake
+        if let refusal = handshake.refusal(of: hello) {
+            refuse(refusal, context)
+            return .stopped
+        }
+        let host = context.remoteAddress?.ipAddress ?? ""
+        if handshake.needsKeyAgreement, !transport.allowsKeyAgreement(with: host) {
+            fail(.timedOut, context)
+            return .stopped
+        }
+
+        let step = handshake.handle(hello: hello)
+        guard case .answer(let answer) = step else {
+            refuse(step, context)
+            return .stopped
+        }
+        transport.recordHello(hello)
+        // Set the phase before writing. A failed write sets the phase to `.ended` at once, and we must not overwrite that.
+        phase = .listening(handshake, hasAnswered: true)
+        write(answer, context)
+        return .advanced
+    }
+
+    private func readFinish(_ handshake: ListenerHandshake, _ context: ChannelHandlerContext) -> Progress {
+        guard let finish = handshakeBytes.readBytes(length: HandshakeSize.finish) else { return .stopped }
+
+        var handshake = handshake
+        do throws(HandshakeError) {
+            let result = try handshake.handle(finish: finish)
+            completeHandshake(result, sending: [], context)
+            return .advanced
+        } catch {
+            fail(.foreign(ForeignReason(error)), context)
+            return .stopped
         }
     }
 
@@ -86,8 +127,13 @@ extension PeerChannelHandler {
         var frames = OutboundFrames()
         frames.append(transport.localHello)
         var bytes = context.channel.allocator.buffer(bytes: finish)
-        bytes.writeImmutableBuffer(sealer.number(frames.take(hlc: transport.clock.reading())).sealed())
+        bytes.writeImmutableBuffer(seal(&frames, with: sealer))
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
+    }
+
+    private func seal(_ frames: inout OutboundFrames, with sealer: FrameSealer?) -> ByteBuffer {
+        let plaintext = frames.take(hlc: transport.clock.reading())
+        return sealer.number(plaintext).sealed()
     }
 
     private func refuse(_ step: ListenerStep, _ context: ChannelHandlerContext) {
@@ -98,84 +144,111 @@ extension PeerChannelHandler {
     }
 
     func write(_ bytes: [UInt8], _ context: ChannelHandlerContext) {
-        context.writeAndFlush(wrapOutboundOut(context.channel.allocator.buffer(bytes: bytes)), promise: nil)
+        let buffer = context.channel.allocator.buffer(bytes: bytes)
+        context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
     }
 
-    private func fail(_ evidence: Outcome, _ context: ChannelHandlerContext) {
-        if self.outcome == nil {
-            self.outcome = evidence
-        }
+    private func fail(_ outcome: Outcome, _ context: ChannelHandlerContext) {
+        recordOutcome(outcome)
         context.close(promise: nil)
     }
 
     /// Sends a goodbye with the reason and closes the channel. Only authenticated peers receive a goodbye.
-    func fail(_ evidence: Outcome, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
-        if self.outcome == nil {
-            self.outcome = evidence
-        }
+    func fail(_ outcome: Outcome, sending goodbye: Goodbye, _ context: ChannelHandlerContext) {
+        recordOutcome(outcome)
         isClosing = true
         if let connection {
             transport.directory.retire(connection.id)
-            return connection.close(goodbye)
+            connection.close(goodbye)
+            return
         }
         guard case .hello(_, let sealer) = phase else {
-            return context.close(promise: nil)
+            context.close(promise: nil)
+            return
         }
         var frames = OutboundFrames()
         frames.append(goodbye)
-        context.channel.close(
-            after: sealer.number(frames.take(hlc: transport.clock.reading())).sealed(),
-            within: transport.limits.goodbyeTimeout
-        )
+        context.channel.close(after: seal(&frames, with: sealer), within: transport.limits.goodbyeTimeout)
     }
 
+    // MARK: The hello frame
+
+    /// Checks the other side's hello frame, and opens the connection if the two peers are compatible.
     func handleHello(_ hello: WireHello, after result: HandshakeResult, _ sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+        let role = result.role
         guard hello.record.versionHigh >= MemberRecord.oldestSupportedVersion else {
-            if GossipMachine.isInbound(id) {
-                var address = hello.record.address
-                // An observer's record has only a placeholder address.
-                if result.role == .observer, let host = context.remoteAddress?.ipAddress {
-                    address = PeerAddress(host: host, port: address.port)
-                }
-                transport.membership?.handle(.outdatedPeer(address))
-            }
-            isClosing = true
-            return fail(.foreign(.outdated), context)
+            rejectOutdatedPeer(hello, role: role, context)
+            return
         }
         if defersHello(after: result) {
             sendHello(after: [], sealer, context)
             guard case .hello = phase else { return }  // A failed write ends the connection.
         }
-        let role = result.role
-        guard transport.acceptsDevelopmentScope(of: hello, role: role) else {
-            return fail(.foreign(.cluster), context)
+
+        if let reason = incompatibility(with: hello, role: role) {
+            fail(.foreign(reason), context)
+            return
         }
-        guard hello.settings == transport.localHello.settings else {
-            return fail(.foreign(.settings), context)
+        guard checkClock(of: hello, context) else { return }
+        if role != .peer, !transport.admitObserver() {
+            fail(.foreign(.settings), sending: .idle, context)
+            return
         }
-        guard role == .observer || !transport.configuration.otherRegions.contains(hello.record.region) else {
-            return fail(.foreign(.region), context)
+        openConnection(to: hello.record, role: role, sealer: sealer, context)
+    }
+
+    private func rejectOutdatedPeer(_ hello: WireHello, role: PeerRole, _ context: ChannelHandlerContext) {
+        if GossipMachine.isInbound(id) {
+            var address = hello.record.address
+            // An observer's record has only a placeholder address.
+            if role == .observer, let host = context.remoteAddress?.ipAddress {
+                address = PeerAddress(host: host, port: address.port)
+            }
+            transport.membership?.handle(.outdatedPeer(address))
         }
-        let delay = max(0, ClusterClock.monotonicNanoseconds - connectedAt) / 1_000_000
-        switch transport.compareClock(hello, reading: helloReading, delay: UInt64(delay)) {
+        isClosing = true
+        fail(.foreign(.outdated), context)
+    }
+
+    /// Returns the reason why the sender cannot belong to this cluster, or `nil` if it can.
+    private func incompatibility(with hello: WireHello, role: PeerRole) -> ForeignReason? {
+        if !transport.acceptsDevelopmentScope(of: hello, role: role) {
+            return .cluster
+        }
+        if hello.settings != transport.localHello.settings {
+            return .settings
+        }
+        if role != .observer, transport.configuration.otherRegions.contains(hello.record.region) {
+            return .region
+        }
+        return nil
+    }
+
+    /// Compares the two peers' clocks. If they are too far apart, this closes the connection and returns `false`.
+    private func checkClock(of hello: WireHello, _ context: ChannelHandlerContext) -> Bool {
+        let delayNanoseconds = max(0, ClusterClock.monotonicNanoseconds - connectedAt)
+        let delayMilliseconds = UInt64(delayNanoseconds / 1_000_000)
+        switch transport.compareClock(hello, reading: helloReading, delay: delayMilliseconds) {
         case .accepted:
-            break
+            return true
         case .mustRestart:
-            return fail(.timedOut, sending: .idle, context)
+            fail(.timedOut, sending: .idle, context)
+            return false
         case .rejected:
             // The membership protocol learns the outcome of outbound handshakes only, so report the skew of an inbound one here.
             if GossipMachine.isInbound(id) {
                 transport.membership?.handle(.clockSkew(hello.record.address))
             }
-            return fail(.foreign(.clock), sending: .clockSkew, context)
+            fail(.foreign(.clock), sending: .clockSkew, context)
+            return false
         }
-        guard role == .peer || transport.admitObserver() else {
-            return fail(.foreign(.settings), sending: .idle, context)
-        }
-        timeout?.cancel()
+    }
+
+    private func openConnection(to record: MemberRecord, role: PeerRole, sealer: FrameSealer?, _ context: ChannelHandlerContext) {
+        handshakeTimer?.cancel()
         let connection = PeerConnection(
             id: id,
-            record: hello.record,
+            record: record,
             role: role,
             channel: context.channel,
             sealer: sealer,
@@ -186,6 +259,8 @@ extension PeerChannelHandler {
         )
         phase = .open(connection)
         scheduleSweep(of: connection, context.eventLoop)
+
+        // The handler is notified both before and after the connection enters the directory. See `MessageHandler.opened(_:)`.
         transport.requestHandler.opened(connection)
         transport.established(connection)
         guard case .open = phase else { return }  // `established` closes the connection if a test partitioned the peer.
@@ -195,8 +270,9 @@ extension PeerChannelHandler {
 
     /// Schedules the next check for timeouts. All connections check at the same 100 ms boundaries, so that an idle peer wakes less often.
     private func scheduleSweep(of connection: PeerConnection, _ eventLoop: any EventLoop) {
-        let period: UInt64 = 100_000_000
-        let next = NIODeadline.uptimeNanoseconds((eventLoop.now.uptimeNanoseconds / period + 1) * period)
+        let period = Self.sweepIntervalNanoseconds
+        let elapsedPeriods = eventLoop.now.uptimeNanoseconds / period
+        let next = NIODeadline.uptimeNanoseconds((elapsedPeriods + 1) * period)
         let handler = NIOLoopBound(self, eventLoop: eventLoop)
         sweepTimer = eventLoop.scheduleTask(deadline: next) {
             let now = ClusterClock.monotonicNanoseconds

@@ -17,10 +17,6 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case ended
     }
 
-    /// Responses are flushed after this many requests, even in the middle of a socket read, so that the first responses are not delayed.
-    private static let responsesPerFlush = 32
-    private var requestsRead = 0
-
     static let handshakeTimeout = TimeAmount.seconds(5)
 
     let id: ConnectionID
@@ -32,12 +28,15 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// The decoder uses 64 KiB, so it is created only after the handshake.
     private lazy var decoder = WireDecoder()
     var assembly: ValueAssembly
+    /// Why the connection is ending, for the membership protocol. It is `nil` until a reason is known.
     var outcome: Outcome?
-    var timeout: Scheduled<Void>?
+    var handshakeTimer: Scheduled<Void>?
     var connectedAt: Int64 = 0
     private let deadline: NIODeadline
     /// Whether the remote peer is closing this connection as a duplicate.
-    private var isDuplicate = false
+    var isDuplicate = false
+    /// The number of requests that the current socket read has delivered.
+    var requestsRead = 0
     var sweepTimer: Scheduled<Void>?
     /// Whether a goodbye has been sent. Inbound data is ignored from then on.
     var isClosing = false
@@ -53,17 +52,22 @@ final class PeerChannelHandler: ChannelInboundHandler {
         assembly = ValueAssembly(limits: transport.limits)
     }
 
+    /// The established connection, or `nil` if the handshake has not finished or the channel has closed.
+    var connection: PeerConnection? {
+        guard case .open(let connection) = phase else { return nil }
+        return connection
+    }
+
     // MARK: Channel events
 
     func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
         connectedAt = ClusterClock.monotonicNanoseconds
         let handler = NIOLoopBound(self, eventLoop: context.eventLoop)
-        timeout = context.eventLoop.scheduleTask(deadline: min(deadline, context.eventLoop.now + Self.handshakeTimeout)) {
+        let handshakeDeadline = min(deadline, context.eventLoop.now + Self.handshakeTimeout)
+        handshakeTimer = context.eventLoop.scheduleTask(deadline: handshakeDeadline) {
             // Report a timeout, because a refusal would suggest a crash. A paused peer's kernel still accepts connections.
-            if handler.value.outcome == nil {
-                handler.value.outcome = .timedOut
-            }
+            handler.value.recordOutcome(.timedOut)
             channel.close(promise: nil)
         }
         if case .dialing(let handshake) = phase {
@@ -111,14 +115,15 @@ final class PeerChannelHandler: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         // Do not record a TLS error on an established connection. The peer's address would be marked as foreign, which means that it does
         // not belong to this cluster.
-        if outcome == nil, !(error is TLSRejection && connection != nil) {
-            outcome = Outcome(error)
+        let isLateTLSError = error is TLSRejection && connection != nil
+        if !isLateTLSError {
+            recordOutcome(Outcome(error))
         }
         context.close(promise: nil)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        timeout?.cancel()
+        handshakeTimer?.cancel()
         sweepTimer?.cancel()
         let previousPhase = phase
         phase = .ended
@@ -126,15 +131,38 @@ final class PeerChannelHandler: ChannelInboundHandler {
         case .open(let connection):
             connection.closed()
             transport.requestHandler.closed(connection)
-            let closeOutcome: Outcome = connection.hasTimedOut ? .timedOut : .closedByPeer(isDuplicate ? .duplicate : nil)
-            transport.ended(id, connection, outcome ?? closeOutcome)
+            transport.ended(id, connection, finalOutcome(of: connection))
         case .dialing, .listening, .hello:
-            // The connection was accepted, but closed or reset before the handshake finished.
-            transport.ended(id, nil, outcome == .resetByPeer ? .refused : outcome ?? .refused)
+            transport.ended(id, nil, unfinishedHandshakeOutcome)
         case .ended:
             break
         }
         context.fireChannelInactive()
+    }
+
+    // MARK: Outcomes
+
+    /// Records why the connection is ending, unless an earlier reason is known.
+    func recordOutcome(_ newOutcome: Outcome) {
+        if outcome == nil {
+            outcome = newOutcome
+        }
+    }
+
+    private func finalOutcome(of connection: PeerConnection) -> Outcome {
+        if let outcome {
+            return outcome
+        }
+        if connection.hasTimedOut {
+            return .timedOut
+        }
+        return .closedByPeer(isDuplicate ? .duplicate : nil)
+    }
+
+    /// A connection that was accepted, but closed or reset before the handshake finished, counts as refused.
+    private var unfinishedHandshakeOutcome: Outcome {
+        guard let outcome, outcome != .resetByPeer else { return .refused }
+        return outcome
     }
 
     // MARK: Frames
@@ -157,7 +185,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 }
                 // Both sides close after a goodbye, so any later frames are ignored.
                 if outcome != nil {
-                    return context.close(promise: nil)
+                    context.close(promise: nil)
+                    return
                 }
             }
         } catch {
@@ -165,41 +194,48 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 return
             }
             transport.refusedFrame(error, from: connection)
-            fail(connection == nil ? .timedOut : .closedByPeer(.protocolError), sending: .protocolError, context)
+            let outcome: Outcome = connection == nil ? .timedOut : .closedByPeer(.protocolError)
+            fail(outcome, sending: .protocolError, context)
         }
     }
 
     private func read(_ frame: ByteBuffer, _ context: ChannelHandlerContext) throws(WireError) {
-        let result: Result<Void, WireError> = frame.withUnsafeReadableBytes { bytes in
-            var isClockAccepted = true
-            if let reading = WireDecoder.clock(of: bytes) {
-                isClockAccepted = accepts(reading)
-            }
-            var failure: WireError?
-            do throws(WireError) {
-                try decoder.decode(bytes) { message in
-                    guard failure == nil else { return }
-                    do throws(WireError) {
-                        try handle(message, context)
-                    } catch {
-                        failure = error
-                    }
-                }
-            } catch {
-                return .failure(error)
-            }
-            // The peer's clock has jumped ahead of ours since the handshake, which means that one of the hosts was suspended. Close the
-            // connection, so that the next handshake compares the clocks again.
-            if !isClockAccepted, connection != nil, failure == nil {
-                fail(.closedByPeer(.idle), sending: .idle, context)
-            }
-            return failure.map { .failure($0) } ?? .success(())
+        // `withUnsafeReadableBytes` cannot rethrow a typed error, so the closure returns it.
+        let result = frame.withUnsafeReadableBytes { bytes in
+            Result { () throws(WireError) in try read(bytes, context) }
         }
         try result.get()
     }
 
+    private func read(_ frame: UnsafeRawBufferPointer, _ context: ChannelHandlerContext) throws(WireError) {
+        var isClockAccepted = true
+        if let reading = WireDecoder.clock(of: frame) {
+            isClockAccepted = mergeClock(reading)
+        }
+
+        // The decoder's callback cannot throw, so remember the first error and skip the remaining messages.
+        var failure: WireError?
+        try decoder.decode(frame) { message in
+            guard failure == nil else { return }
+            do throws(WireError) {
+                try handle(message, context)
+            } catch {
+                failure = error
+            }
+        }
+        if let failure {
+            throw failure
+        }
+
+        // The peer's clock has jumped ahead of ours since the handshake, which means that one of the hosts was suspended. Close the
+        // connection, so that the next handshake compares the clocks again.
+        if !isClockAccepted, connection != nil {
+            fail(.closedByPeer(.idle), sending: .idle, context)
+        }
+    }
+
     /// Merges a frame's clock reading. Returns `false` and ignores the reading if it is too far ahead.
-    private func accepts(_ reading: UInt64) -> Bool {
+    private func mergeClock(_ reading: UInt64) -> Bool {
         guard case .open = phase else {
             helloReading = reading
             return true
@@ -207,151 +243,4 @@ final class PeerChannelHandler: ChannelInboundHandler {
         return transport.clock.merge(reading)
     }
 
-    var connection: PeerConnection? {
-        if case .open(let connection) = phase {
-            connection
-        } else {
-            nil
-        }
-    }
-
-    private func handle(_ message: WireMessage, _ context: ChannelHandlerContext) throws(WireError) {
-        if case .hello(let result, let sealer) = phase {
-            guard case .hello(let hello) = message, hello.record.id == result.peer else { throw .misplacedHello }
-            return handleHello(hello, after: result, sealer, context)
-        }
-        guard let connection, !isClosing else { return }
-        if connection.role == .observer {
-            try checkObserver(message)
-        }
-        switch message {
-        case .hello:
-            throw .misplacedHello
-        case .request(let request):
-            receive(request, connection)
-        case .unknownRequest(let id):
-            reject(id, .unsupported, connection)
-        case .response(let response):
-            receive(response, connection)
-        case .chunk(let id, let isResponse, let bytes):
-            try receiveChunk(id, isResponse: isResponse, bytes, connection)
-        case .chunksAcknowledged(let chunks):
-            connection.chunksAcknowledged(chunks)
-        case .cancel(let id):
-            assembly.cancel(id: id)
-            connection.drop(response: id)
-            transport.requestHandler.cancelled(requestID: id, on: connection)
-        case .invalidation(let invalidation):
-            transport.requestHandler.invalidated(invalidation, by: connection.peer)
-        case .gossip(let gossip):
-            transport.received(gossip, on: connection)
-        case .goodbye(let goodbye):
-            if goodbye == .duplicate {
-                isDuplicate = true
-                transport.directory.retire(connection.id)
-            } else {
-                outcome = .closedByPeer(goodbye)
-            }
-            connection.receivedGoodbye(goodbye)
-        }
-    }
-
-    /// Checks an observer's message. Observers may read and write values and list the members, but not affect replication or membership.
-    private func checkObserver(_ message: WireMessage) throws(WireError) {
-        switch message {
-        case .request(let request):
-            switch request.kind {
-            // An observer uses `quorumRead` and `quorumStore` to get and set values in strict caches.
-            case .get, .getMany, .writeMany, .endLease, .set, .remove, .inspect, .readClock, .clear, .quorumRead, .quorumStore,
-                .removeOlder, .readForUpdate,
-                .compareAndSet, .listKeys,
-                .announceCaches, .status, .invalidateFromRegion, .invalidateBuckets, .compareEverywhere, .removeTags:
-                break
-            case .lock, .unlock, .validate:
-                break
-            case .takeFromRateLimit:
-                break
-            case .replicate, .slotReport, .pull, .compare, .seal, .handOffDirtyBuckets, .renewLease, .reportReads, .renewNear, .publish:
-                throw .forbidden
-            }
-        case .gossip(let gossip):
-            if !GossipMachine.isAllowedFromObserver(gossip) {
-                throw .forbidden
-            }
-        case .invalidation:
-            throw .forbidden
-        case .hello, .unknownRequest, .response, .chunk, .chunksAcknowledged, .cancel, .goodbye:
-            break
-        }
-    }
-
-    // MARK: Requests and responses
-
-    private func receive(_ request: WireRequest, _ connection: PeerConnection) {
-        guard request.chunkedBytes > 0 else {
-            guard request.value.count <= transport.limits.valueBytesMax || !request.kind.carriesValue else {
-                return reject(request.id, .valueTooLarge, connection)
-            }
-            transport.requestHandler.handle(request, on: connection)
-            requestsRead += 1
-            if requestsRead.isMultiple(of: Self.responsesPerFlush) {
-                connection.flush()
-            }
-            return
-        }
-        guard request.chunkedBytes <= UInt64(transport.limits.valueBytesMax) else {
-            return reject(request.id, .valueTooLarge, connection)
-        }
-        let isAccepted = assembly.begin(
-            id: request.id,
-            header: .request(StoredRequest(request)),
-            bytes: request.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds
-        )
-        if !isAccepted {
-            reject(request.id, .overloaded, connection)
-        }
-    }
-
-    private func receive(_ wire: WireResponse, _ connection: PeerConnection) {
-        guard wire.chunkedBytes > 0 else {
-            return connection.complete(wire.id, .success(PeerResponse(wire)))
-        }
-        // Do not buffer a value that no caller is waiting for.
-        guard connection.isAwaitingResponse(wire.id) else { return }
-        // Drop incomplete responses whose callers have given up, because the sender no longer counts them against its memory budget.
-        assembly.dropResponses { !connection.isAwaitingResponse($0) }
-        let isAccepted = assembly.begin(
-            id: wire.id,
-            header: .response(PeerResponse(wire).withoutContent()),
-            bytes: wire.chunkedBytes,
-            nowNanoseconds: ClusterClock.monotonicNanoseconds
-        )
-        if !isAccepted {
-            connection.complete(wire.id, .failure(.overloaded))
-        }
-    }
-
-    private func receiveChunk(
-        _ id: UInt64,
-        isResponse: Bool,
-        _ bytes: UnsafeRawBufferPointer,
-        _ connection: PeerConnection
-    ) throws(WireError) {
-        connection.acknowledgeChunk()
-        guard let complete = try assembly.add(bytes, id: id, isResponse: isResponse) else { return }
-        switch complete.header {
-        case .request(let stored):
-            stored.withRequest(value: complete.value) { transport.requestHandler.handle($0, on: connection) }
-        case .response(var response):
-            response.value = complete.value
-            connection.complete(complete.id, .success(response))
-        }
-    }
-
-    private func reject(_ id: UInt64, _ status: ResponseStatus, _ connection: PeerConnection) {
-        if id != 0 {
-            connection.respond(WireResponse(id: id, status: status))
-        }
-    }
 }

@@ -4,7 +4,8 @@
 /// match a newer request. Each connection has its own table, so a response cannot match a request on another connection either.
 package struct RequestTable<Waiter> {
     private enum State {
-        case free(next: Int)
+        /// The entry is on the free list, and `next` is the index of the following free entry.
+        case free(next: Int?)
         case waiting(Waiter)
     }
 
@@ -14,10 +15,15 @@ package struct RequestTable<Waiter> {
         var deadlineNanoseconds: Int64
         var silenceLimit: SilenceLimit?
         var state: State
+
+        func exceedsSilenceLimit(_ silence: SilenceLimit.Silence?, now: Int64) -> Bool {
+            guard let silence, let silenceLimit else { return false }
+            return silenceLimit.isExceeded(by: silence, now: now)
+        }
     }
 
     private var entries: [Entry] = []
-    private var firstFree = -1
+    private var firstFree: Int?
     private let countMax: Int
     package private(set) var count = 0
 
@@ -38,8 +44,8 @@ package struct RequestTable<Waiter> {
         guard count < countMax || ignoresLimit else { return nil }
         count += 1
         var index = entries.count
-        if firstFree >= 0, case .free(let next) = entries[firstFree].state {
-            index = firstFree
+        if let freeIndex = firstFree, case .free(let next) = entries[freeIndex].state {
+            index = freeIndex
             firstFree = next
             entries[index].sentNanoseconds = sentNanoseconds
             entries[index].deadlineNanoseconds = deadlineNanoseconds
@@ -56,7 +62,14 @@ package struct RequestTable<Waiter> {
                 )
             )
         }
-        return Self.id(index, entries[index].generation)
+        return Self.id(index: index, generation: entries[index].generation)
+    }
+
+    /// Modifies the waiter of a request that is in flight.
+    mutating func updateWaiter(of id: UInt64, _ update: (inout Waiter) -> Void) {
+        guard let index = index(of: id), case .waiting(var waiter) = entries[index].state else { return }
+        update(&waiter)
+        entries[index].state = .waiting(waiter)
     }
 
     package func isWaiting(_ id: UInt64) -> Bool {
@@ -81,9 +94,9 @@ package struct RequestTable<Waiter> {
         var expired: [(UInt64, Waiter)] = []
         for index in entries.indices {
             let hasTimedOut = entries[index].deadlineNanoseconds <= nowNanoseconds || entries[index].sentNanoseconds < sentBefore
-            let isAbandoned = silence.flatMap { entries[index].silenceLimit?.isExceeded(by: $0, now: nowNanoseconds) } ?? false
-            if hasTimedOut || isAbandoned, case .waiting(let waiter) = entries[index].state {
-                expired.append((Self.id(index, entries[index].generation), waiter))
+            let isPeerSilent = entries[index].exceedsSilenceLimit(silence, now: nowNanoseconds)
+            if hasTimedOut || isPeerSilent, case .waiting(let waiter) = entries[index].state {
+                expired.append((Self.id(index: index, generation: entries[index].generation), waiter))
                 release(index)
             }
         }
@@ -108,7 +121,8 @@ package struct RequestTable<Waiter> {
     }
 
     private mutating func release(_ index: Int) {
-        entries[index].generation = entries[index].generation == .max ? 1 : entries[index].generation + 1
+        let generation = entries[index].generation
+        entries[index].generation = generation == .max ? 1 : generation + 1
         entries[index].state = .free(next: firstFree)
         entries[index].silenceLimit = nil
         firstFree = index
@@ -116,16 +130,18 @@ package struct RequestTable<Waiter> {
     }
 
     private func index(of id: UInt64) -> Int? {
-        let index = Int(id & 0xFFFF_FFFF) - 1
-        guard entries.indices.contains(index), entries[index].generation == UInt32(id >> 32) else { return nil }
+        let index = Int(UInt32(truncatingIfNeeded: id)) - 1
+        let generation = UInt32(id >> UInt32.bitWidth)
+        guard entries.indices.contains(index), entries[index].generation == generation else { return nil }
         if case .free = entries[index].state {
             return nil
         }
         return index
     }
 
-    /// Returns a nonzero ID, because 0 on the wire means that no response is expected.
-    private static func id(_ index: Int, _ generation: UInt32) -> UInt64 {
-        UInt64(generation) << 32 | UInt64(index + 1)
+    /// Returns an ID with the generation in its high half, and the index plus one in its low half. The ID must not be zero, because 0 on
+    /// the wire means that no response is expected.
+    private static func id(index: Int, generation: UInt32) -> UInt64 {
+        (UInt64(generation) << UInt32.bitWidth) | UInt64(index + 1)
     }
 }

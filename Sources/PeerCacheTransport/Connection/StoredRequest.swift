@@ -7,9 +7,10 @@ package struct StoredRequest {
     private let key: [UInt8]
     private let trace: [UInt8]
     private let tags: [UInt8]
-    var kind: RequestKind { fields.kind }
     /// The request's other fields. The buffer pointers are cleared, because they would outlive the memory that they point to.
     private let fields: WireRequest
+
+    var kind: RequestKind { fields.kind }
 
     package init(_ request: WireRequest) {
         cache = Array(request.cache)
@@ -17,12 +18,11 @@ package struct StoredRequest {
         trace = Array(request.trace)
         tags = Array(request.tags)
         var fields = request
-        let none = UnsafeRawBufferPointer(start: nil, count: 0)
-        fields.cache = none
-        fields.key = none
-        fields.value = none
-        fields.trace = none
-        fields.tags = none
+        fields.cache = .empty
+        fields.key = .empty
+        fields.value = .empty
+        fields.trace = .empty
+        fields.tags = .empty
         self.fields = fields
     }
 

@@ -6,9 +6,10 @@ package import PeerCacheProtocol
 ///
 /// Memory is allocated as the chunks arrive, not when the size is announced. Incomplete values are limited in number, total size and age.
 package struct ValueAssembly {
+    /// The message that announced a value.
     package enum Header {
         case request(StoredRequest)
-        case response(PeerResponse)
+        case response(StoredResponse)
     }
 
     package struct CompleteValue {
@@ -23,6 +24,8 @@ package struct ValueAssembly {
         let bytes: Int
         let startedNanoseconds: Int64
         var value = ByteBuffer()
+
+        var missingBytes: Int { bytes - value.readableBytes }
 
         var isResponse: Bool {
             if case .response = header {
@@ -57,12 +60,11 @@ package struct ValueAssembly {
     /// Adds a chunk, and returns the value once it is complete. Chunks of rejected or expired values are ignored.
     package mutating func add(_ chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) throws(WireError) -> CompleteValue? {
         guard let index = index(id: id, isResponse: isResponse) else { return nil }
-        guard chunk.count <= WireLimits.chunkBytes, chunk.count <= partialValues[index].bytes - partialValues[index].value.readableBytes
-        else {
-            throw .badChunk
-        }
+        guard chunk.count <= WireLimits.chunkBytes, chunk.count <= partialValues[index].missingBytes else { throw .badChunk }
+
         partialValues[index].value.writeInPieces(chunk)
-        guard partialValues[index].value.readableBytes == partialValues[index].bytes else { return nil }
+        guard partialValues[index].missingBytes == 0 else { return nil }
+
         let part = partialValues.remove(at: index)
         byteCount -= part.bytes
         return CompleteValue(id: id, header: part.header, value: part.value)

@@ -24,11 +24,8 @@ package enum Content: Sendable {
 
     /// The value if it is large enough to be sent in chunks, and otherwise `nil`.
     package var large: ByteBuffer? {
-        if case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes {
-            value
-        } else {
-            nil
-        }
+        guard case .value(let value, _, _, _) = self, value.readableBytes > WireLimits.chunkBytes else { return nil }
+        return value
     }
 
     /// Whether storing this content leaves the key without a value.

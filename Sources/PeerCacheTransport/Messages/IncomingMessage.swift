@@ -1,12 +1,14 @@
-package import PeerCacheProtocol
+internal import PeerCacheProtocol
 
 /// A ``Message`` from another peer. Its bytes are borrowed from the frame, so only ``request`` and ``reply`` may outlive the handler.
 package struct IncomingMessage {
+    private static let nanosecondsPerMillisecond: Int64 = 1_000_000
+
     package let request: Request
     package let reply: Reply
-    fileprivate var wire: WireRequest
+    fileprivate(set) var wire: WireRequest
 
-    package init(_ wire: WireRequest, on connection: PeerConnection) {
+    init(_ wire: WireRequest, on connection: PeerConnection) {
         self.wire = wire
         request = Request(wire, from: connection.role)
         reply = Reply(id: wire.id, connection: connection)
@@ -17,10 +19,21 @@ package struct IncomingMessage {
     package var key: UnsafeRawBufferPointer { wire.key }
     package var body: UnsafeRawBufferPointer { wire.value }
     package var content: ContentView { ContentView(wire) }
+    /// The caller's encoded trace context, which is empty if the call is not traced.
+    package var trace: UnsafeRawBufferPointer { wire.trace }
+
     /// How long the sender waits, in nanoseconds, or nil if it has set no limit.
-    package var timeout: Int64? { wire.deadlineMilliseconds == 0 ? nil : Int64(wire.deadlineMilliseconds) * 1_000_000 }
+    package var timeout: Int64? {
+        guard wire.deadlineMilliseconds != 0 else { return nil }
+        return Int64(wire.deadlineMilliseconds) * Self.nanosecondsPerMillisecond
+    }
+
     /// The monotonic time at which the sender gives up, assuming that the message has just arrived.
-    package var deadline: Int64 { timeout.map { ClusterClock.monotonicNanoseconds + $0 } ?? .max }
+    package var deadline: Int64 {
+        guard let timeout else { return .max }
+        return ClusterClock.monotonicNanoseconds + timeout
+    }
+
     /// The latest time at which a write may be stamped, in milliseconds since 1970.
     package var writeLimit: UInt64 { wire.limitMilliseconds }
 }

@@ -18,101 +18,47 @@ package struct Reply: Sendable {
     package func send(_ response: Response, hasRoom: Bool = false) {
         guard id != 0, let status = response.status else { return }
         var wire = WireResponse(id: id, status: status)
-        var value: ByteBuffer?
-        var tags = ValueTags.empty
-        var text = ""
-        func put(_ found: FoundValue) {
-            value = found.bytes
-            tags = found.tags
-            wire.stamp = found.stamp
-            wire.ttlMilliseconds = found.ttlMilliseconds
-            wire.isExpired = found.isExpired
-        }
-        switch response {
-        case .ok, .rejected, .unanswered:
-            break
-        case .body(let bytes):
-            value = bytes
-        case .value(let found, let number, let miss):
-            put(found)
-            wire.nearNumber = number
-            wire.miss = miss
-        case .values(let bytes, let number):
-            value = bytes
-            wire.nearNumber = number
-        case .absent(let known, let miss, let ttl):
-            wire.stamp = known
-            wire.miss = miss
-            wire.ttlMilliseconds = ttl
-        case .noLoader(let miss):
-            wire.miss = miss
-        case .load(let lease, let old, let miss):
-            if let old {
-                put(old)
-            }
-            // The receiver uses the TTL field to tell whether an old value is included, so set it even if the value never expires.
-            wire.lease = lease
-            wire.miss = miss
-            wire.ttlMilliseconds = old.map { $0.ttlMilliseconds ?? .max - 1 }
-        case .inspected(.stored(let stamp, let ttl)):
-            wire.stamp = stamp
-            wire.ttlMilliseconds = ttl
-        case .inspected(.missing(let miss, let age, let removal, let cause)):
-            wire.miss = miss
-            wire.ttlMilliseconds = age
-            wire.stamp = removal
-            text = cause?.name ?? ""
-        case .versionedValue(let versioned):
-            wire.stamp = versioned.latestKnownStamp
-            wire.nearNumber = versioned.updateLock
-            if let found = versioned.found {
-                put(found)
-            }
-        case .written(let stamp, let number):
-            wire.stamp = stamp
-            wire.nearNumber = number
-        case .superseded(let stamp), .applied(_, let stamp):
-            wire.stamp = stamp
-        case .writtenMany(let skipped, let stamp):
-            value = skipped
-            wire.stamp = stamp
-        case .clock(let clock):
-            wire.replicatedThrough = clock
-        case .vote(let vote):
-            wire.stamp = vote.latestKnownStamp
-            wire.sourceVersion = vote.version
-        case .invalidated(let known, let mayConflict):
-            wire.stamp = known
-            wire.nearNumber = mayConflict ? 1 : 0
-        case .everywhere(let bytes, let stamp, let schema):
-            value = bytes
-            wire.stamp = stamp
-            wire.sourceVersion = schema
-        case .notOwner(let placement):
-            wire.placement = placement
-        case .loadFailed(let message), .timedOut(let message):
-            text = message
-        }
-        guard let value else {
-            return text.withUTF8 { bytes in
-                wire.message = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(bytes).prefix(WireLimits.messageBytesMax))
-                connection.respond(wire)
+
+        switch response.encode(into: &wire) {
+        case .none:
+            connection.respond(wire)
+        case .text(let text):
+            send(wire, text: text)
+        case .value(let value, let tags):
+            let byteCount = value.readableBytes
+            if byteCount <= WireLimits.chunkBytes || hasRoom {
+                send(wire, value: value, tags: tags)
+            } else {
+                connection.reserve(for: byteCount, request: id, isRetainedByQueue: true) {
+                    send(response, hasRoom: true)
+                    connection.releaseReservation(bytes: byteCount)
+                }
             }
         }
-        let byteCount = value.readableBytes
-        let isLarge = byteCount > WireLimits.chunkBytes
-        guard hasRoom || !isLarge else {
-            return connection.reserve(for: byteCount, request: id, isRetainedByQueue: true) {
-                send(response, hasRoom: true)
-                connection.releaseReservation(bytes: byteCount)
-            }
+    }
+
+    private func send(_ header: WireResponse, text: String) {
+        var wire = header
+        var text = text
+        text.withUTF8 { bytes in
+            let truncated = UnsafeRawBufferPointer(bytes).prefix(WireLimits.messageBytesMax)
+            wire.message = UnsafeRawBufferPointer(rebasing: truncated)
+            connection.respond(wire)
         }
+    }
+
+    private func send(_ header: WireResponse, value: ByteBuffer, tags: ValueTags) {
+        var wire = header
         tags.bytes.withUnsafeBytes { tags in
-            value.withUnsafeReadableBytes { bytes in
-                wire.tags = tags
-                wire.value = isLarge ? .empty : bytes
-                wire.chunkedBytes = isLarge ? UInt64(byteCount) : 0
-                connection.respond(wire, large: isLarge ? value : nil)
+            wire.tags = tags
+            if value.readableBytes > WireLimits.chunkBytes {
+                wire.chunkedBytes = UInt64(value.readableBytes)
+                connection.respond(wire, large: value)
+            } else {
+                value.withUnsafeReadableBytes { bytes in
+                    wire.value = bytes
+                    connection.respond(wire)
+                }
             }
         }
     }

@@ -4,7 +4,7 @@ package import PeerCacheProtocol
 /// A typed request from one peer to another.
 ///
 /// A request is sent in a ``Message``, which adds the cache, the key, and any content or body. The comment on each case says which
-/// ``Response`` reports success. `RequestCodec.swift` maps the cases to the wire format.
+/// ``Response`` reports success. `RequestEncoding.swift` maps the cases to the wire format.
 package enum Request: Sendable {
     // MARK: Reads
 
@@ -125,6 +125,7 @@ package enum Request: Sendable {
         case abandoned
     }
 
+    /// Specifies whether a voter includes the value in its response. A value is small if it fits in the response's frame.
     package enum WantedValue: Sendable {
         case none
         case ifSmall

@@ -66,7 +66,7 @@ package enum Response: Sendable {
         case .superseded:
             .superseded
         case .vote(let vote):
-            vote.hasEntry ? vote.isTombstone ? .removed : .valueOmitted : .absent
+            vote.status
         case .notOwner:
             .notOwner
         case .loadFailed:
@@ -78,6 +78,13 @@ package enum Response: Sendable {
         case .unanswered:
             nil
         }
+    }
+}
+
+extension QuorumRead.Response {
+    fileprivate var status: ResponseStatus {
+        guard hasEntry else { return .absent }
+        return isTombstone ? .removed : .valueOmitted
     }
 }
 

@@ -1,83 +1,214 @@
+internal import NIOCore
 internal import PeerCacheCore
-package import PeerCacheProtocol
+internal import PeerCacheProtocol
 internal import PeerCacheStore
 
+// Maps the fields of a ``WireResponse`` to a ``Response`` and back. The wire does not say which case a response is, so decoding needs the
+// kind of the request that it answers.
+
+// MARK: Decoding
+
 extension Response {
-    package init(_ result: Result<PeerResponse, PeerCallError>, to kind: RequestKind) {
-        switch result {
-        case .success(let wire):
-            self.init(wire, to: kind)
-        case .failure(let error):
-            self = .unanswered(error)
+    /// Decodes a response, and copies its contents out of the frame.
+    /// - Parameter assembledValue: The value, if it has arrived in chunks.
+    init(_ wire: WireResponse, assembledValue: ByteBuffer?, to kind: RequestKind) {
+        let value = assembledValue ?? wire.copyValue()
+        switch (wire.status, kind) {
+        case (.notOwner, _):
+            self = .notOwner(placement: wire.placement)
+        case (_, .replicate), (_, .quorumStore):
+            self = .applied(wire.status, wire.stamp)
+        case (.ok, _):
+            self = .success(wire, value: value, to: kind)
+        case (.absent, _):
+            self = .absence(wire, to: kind)
+        case (.valueOmitted, .quorumRead), (.removed, .quorumRead):
+            let isTombstone = wire.status == .removed
+            let vote = QuorumRead.Response(
+                latestKnownStamp: wire.stamp,
+                hasEntry: true,
+                isTombstone: isTombstone,
+                version: wire.sourceVersion
+            )
+            self = .vote(vote)
+        case (.noLoader, _):
+            self = .noLoader(miss: wire.miss)
+        case (.load, _):
+            let hasOldValue = wire.ttlMilliseconds != nil
+            let oldValue = hasOldValue ? FoundValue(value, describedBy: wire) : nil
+            self = .load(lease: wire.lease, replacing: oldValue, miss: wire.miss)
+        case (.superseded, _):
+            self = .superseded(wire.stamp)
+        case (.loadFailed, _):
+            self = .loadFailed(wire.text)
+        case (.timedOut, _):
+            self = .timedOut(wire.text)
+        default:
+            self = .rejected(wire.status)
         }
     }
 
-    private init(_ wire: PeerResponse, to kind: RequestKind) {
-        var found: FoundValue {
-            FoundValue(
-                bytes: wire.value,
-                stamp: wire.stamp,
-                ttlMilliseconds: wire.ttlMilliseconds,
-                source: .peer,
-                isExpired: wire.isExpired,
-                tags: wire.tags
-            )
+    /// Decodes a response that has the status `ok`.
+    private static func success(_ wire: WireResponse, value: ByteBuffer, to kind: RequestKind) -> Response {
+        switch kind {
+        case .get, .quorumRead, .endLease:
+            return .value(FoundValue(value, describedBy: wire), nearNumber: wire.nearNumber, miss: wire.miss)
+        case .getMany:
+            return .values(value, nearNumber: wire.nearNumber)
+        case .set, .remove, .removeOlder, .compareAndSet:
+            return .written(wire.stamp, nearNumber: wire.nearNumber)
+        case .writeMany:
+            return .writtenMany(skipped: value, firstStamp: wire.stamp)
+        case .readForUpdate:
+            let found = FoundValue(value, describedBy: wire)
+            return .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.updateLock))
+        case .inspect:
+            return .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
+        case .readClock:
+            return .clock(replicatedThrough: wire.replicatedThrough)
+        case .invalidateFromRegion:
+            return .invalidated(known: wire.stamp, mayConflict: wire.mayConflict)
+        case .compareEverywhere:
+            return .everywhere(value, wire.stamp, schema: wire.schema)
+        case .listKeys, .slotReport, .pull, .compare, .seal, .status, .lock, .takeFromRateLimit, .renewNear:
+            return .body(value)
+        default:
+            return .ok
         }
-        var cause: RemovalCause? { RemovalCause.allCases.first { $0.name == wire.message } }
-        self =
-            switch (wire.status, kind) {
-            case (.ok, .get), (.ok, .quorumRead), (.ok, .endLease):
-                .value(found, nearNumber: wire.invalidationNumber, miss: wire.miss)
-            case (.ok, .getMany):
-                .values(wire.value, nearNumber: wire.invalidationNumber)
-            case (.ok, .set), (.ok, .remove), (.ok, .removeOlder), (.ok, .compareAndSet):
-                .written(wire.stamp, nearNumber: wire.invalidationNumber)
-            case (.ok, .writeMany):
-                .writtenMany(skipped: wire.value, firstStamp: wire.stamp)
-            case (.ok, .readForUpdate):
-                .versionedValue(VersionedValue(found: found, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
-            case (.absent, .readForUpdate):
-                .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.invalidationNumber))
-            case (.ok, .inspect):
-                .inspected(.stored(wire.stamp, ttlMilliseconds: wire.ttlMilliseconds))
-            case (.absent, .inspect):
-                .inspected(.missing(wire.miss, millisecondsAgo: wire.ttlMilliseconds, removal: wire.stamp, cause: cause))
-            case (.ok, .readClock):
-                .clock(replicatedThrough: wire.replicatedThrough)
-            case (.ok, .invalidateFromRegion):
-                .invalidated(known: wire.stamp, mayConflict: wire.invalidationNumber != 0)
-            case (.ok, .compareEverywhere):
-                .everywhere(wire.value, wire.stamp, schema: wire.sourceVersion)
-            case (.ok, .listKeys), (.ok, .slotReport), (.ok, .pull), (.ok, .compare), (.ok, .seal), (.ok, .status), (.ok, .lock):
-                .body(wire.value)
-            case (.ok, .takeFromRateLimit), (.ok, .renewNear):
-                .body(wire.value)
-            case (.absent, .quorumRead):
-                .vote(.init(latestKnownStamp: wire.stamp, hasEntry: false))
-            case (.valueOmitted, .quorumRead), (.removed, .quorumRead):
-                .vote(
-                    .init(latestKnownStamp: wire.stamp, hasEntry: true, isTombstone: wire.status == .removed, version: wire.sourceVersion)
-                )
-            case (.notOwner, _):
-                .notOwner(placement: wire.placement)
-            case (_, .replicate), (_, .quorumStore):
-                .applied(wire.status, wire.stamp)
-            case (.ok, _):
-                .ok
-            case (.absent, _):
-                .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
-            case (.noLoader, _):
-                .noLoader(miss: wire.miss)
-            case (.load, _):
-                .load(lease: wire.lease, replacing: wire.ttlMilliseconds == nil ? nil : found, miss: wire.miss)
-            case (.superseded, _):
-                .superseded(wire.stamp)
-            case (.loadFailed, _):
-                .loadFailed(wire.message)
-            case (.timedOut, _):
-                .timedOut(wire.message)
-            default:
-                .rejected(wire.status)
+    }
+
+    /// Decodes a response that has the status `absent`.
+    private static func absence(_ wire: WireResponse, to kind: RequestKind) -> Response {
+        switch kind {
+        case .readForUpdate:
+            return .versionedValue(VersionedValue(found: nil, latestKnownStamp: wire.stamp, updateLock: wire.updateLock))
+        case .inspect:
+            let causeName = wire.text
+            let cause = RemovalCause.allCases.first { $0.name == causeName }
+            return .inspected(.missing(wire.miss, millisecondsAgo: wire.millisecondsSinceRemoval, removal: wire.stamp, cause: cause))
+        case .quorumRead:
+            return .vote(QuorumRead.Response(latestKnownStamp: wire.stamp, hasEntry: false))
+        default:
+            return .absent(known: wire.stamp, miss: wire.miss, ttlMilliseconds: wire.ttlMilliseconds)
+        }
+    }
+}
+
+extension FoundValue {
+    fileprivate init(_ bytes: ByteBuffer, describedBy wire: WireResponse) {
+        self.init(bytes: bytes, stamp: wire.stamp, ttlMilliseconds: wire.ttlMilliseconds, source: .peer, isExpired: wire.isExpired)
+        if !wire.tags.isEmpty {
+            tags = ValueTags(wire.tags) ?? .empty
+        }
+    }
+}
+
+extension WireResponse {
+    fileprivate var text: String { String(decoding: message, as: UTF8.self) }
+
+    fileprivate func copyValue() -> ByteBuffer {
+        // Most responses have no value, and they must not allocate.
+        value.isEmpty ? ByteBuffer() : ByteBuffer(bytes: value)
+    }
+}
+
+// MARK: Encoding
+
+/// The parts of a response that a ``WireResponse`` can only borrow.
+enum ResponsePayload {
+    case none
+    case text(String)
+    case value(ByteBuffer, tags: ValueTags = .empty)
+}
+
+extension Response {
+    /// Sets the response's fixed-size fields in `wire`, and returns the rest.
+    func encode(into wire: inout WireResponse) -> ResponsePayload {
+        switch self {
+        case .ok, .rejected, .unanswered:
+            break
+        case .body(let bytes):
+            return .value(bytes)
+        case .value(let found, let nearNumber, let miss):
+            wire.nearNumber = nearNumber
+            wire.miss = miss
+            return found.encode(into: &wire)
+        case .values(let bytes, let nearNumber):
+            wire.nearNumber = nearNumber
+            return .value(bytes)
+        case .absent(let known, let miss, let ttl):
+            wire.stamp = known
+            wire.miss = miss
+            wire.ttlMilliseconds = ttl
+        case .noLoader(let miss):
+            wire.miss = miss
+        case .load(let lease, let oldValue, let miss):
+            wire.lease = lease
+            wire.miss = miss
+            if let oldValue {
+                let payload = oldValue.encode(into: &wire)
+                // The receiver uses the TTL field to tell whether an old value is included, so set it even if the value never expires.
+                wire.ttlMilliseconds = oldValue.ttlMilliseconds ?? WireLimits.ttlMillisecondsMax
+                return payload
             }
+        case .inspected(let inspection):
+            return inspection.encode(into: &wire)
+        case .versionedValue(let versioned):
+            wire.stamp = versioned.latestKnownStamp
+            wire.updateLock = versioned.updateLock
+            if let found = versioned.found {
+                return found.encode(into: &wire)
+            }
+        case .written(let stamp, let nearNumber):
+            wire.stamp = stamp
+            wire.nearNumber = nearNumber
+        case .superseded(let stamp), .applied(_, let stamp):
+            wire.stamp = stamp
+        case .writtenMany(let skipped, let stamp):
+            wire.stamp = stamp
+            return .value(skipped)
+        case .clock(let clock):
+            wire.replicatedThrough = clock
+        case .vote(let vote):
+            wire.stamp = vote.latestKnownStamp
+            wire.sourceVersion = vote.version
+        case .invalidated(let known, let mayConflict):
+            wire.stamp = known
+            wire.mayConflict = mayConflict
+        case .everywhere(let bytes, let stamp, let schema):
+            wire.stamp = stamp
+            wire.schema = schema
+            return .value(bytes)
+        case .notOwner(let placement):
+            wire.placement = placement
+        case .loadFailed(let message), .timedOut(let message):
+            return .text(message)
+        }
+        return .none
+    }
+}
+
+extension FoundValue {
+    fileprivate func encode(into wire: inout WireResponse) -> ResponsePayload {
+        wire.stamp = stamp
+        wire.ttlMilliseconds = ttlMilliseconds
+        wire.isExpired = isExpired
+        return .value(bytes, tags: tags)
+    }
+}
+
+extension Inspection {
+    fileprivate func encode(into wire: inout WireResponse) -> ResponsePayload {
+        switch self {
+        case .stored(let stamp, let ttl):
+            wire.stamp = stamp
+            wire.ttlMilliseconds = ttl
+            return .none
+        case .missing(let miss, let age, let removal, let cause):
+            wire.miss = miss
+            wire.millisecondsSinceRemoval = age
+            wire.stamp = removal
+            return .text(cause?.name ?? "")
+        }
     }
 }

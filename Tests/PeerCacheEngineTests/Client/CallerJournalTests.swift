@@ -185,6 +185,6 @@ import PeerCacheTestTraits
                 }
             }
         }
-        #expect(try answer.get().status == .ok)
+        #expect(answer.status == .ok)
     }
 }

@@ -4,7 +4,7 @@ import NIOCore
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
-import PeerCacheTransport
+@testable import PeerCacheTransport
 import Testing
 @testable import PeerCacheTestSupport
 import PeerCacheTestTraits
@@ -301,7 +301,7 @@ private final class Number: Sendable {
             request.id = id
             frames.append(request)
         }
-        if case .failure(let error) = answer {
+        if case .unanswered(let error) = answer {
             throw error
         }
     }

@@ -37,12 +37,13 @@ import PeerCacheTestTraits
         -> ResponseStatus
     {
         let connection = try #require(cluster.directory.connection(to: owner.cluster.me))
-        return try await connection.call(
+        let response = await connection.call(
             deadlineNanoseconds: ClusterClock.monotonicNanoseconds + 20_000_000_000,
             large: message.content?.large
         ) {
             message.encode(id: $0, timeoutMilliseconds: timeoutMilliseconds, into: &$1)
-        }.get().status
+        }
+        return try #require(response.status, "\(response)")
     }
 
     private func value(_ text: String) throws -> Content {

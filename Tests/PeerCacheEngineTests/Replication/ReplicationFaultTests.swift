@@ -381,7 +381,7 @@ import PeerCacheTestTraits
                 try await eventually("the table is full") {
                     for _ in 0..<16 {
                         connection.call(nowNanoseconds: .max / 2, deadlineNanoseconds: .max) { answer in
-                            if case .failure(.overloaded) = answer {
+                            if case .unanswered(.overloaded) = answer {
                                 isFull.withLock { $0 = true }
                             }
                         } _: { id, frames in

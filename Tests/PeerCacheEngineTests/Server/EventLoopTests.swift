@@ -22,7 +22,7 @@ import PeerCacheTestTraits
                 let madeProgress = await whileStateMachinesAreLocked(peer) { done in
                     send(kind, peer, over: connection) { _ in }
                     send(.readClock, peer, over: connection) {
-                        if case .success = $0 {
+                        if $0.status != nil {
                             done()
                         }
                     }
@@ -59,7 +59,7 @@ import PeerCacheTestTraits
                     }
                     send(.slotReport, peer, over: connection) { answer in
                         _ = (peer.readiness, peer.snapshot())
-                        if case .success(let response) = answer, response.status == .ok {
+                        if answer.status == .ok {
                             done()
                         }
                     }
@@ -110,7 +110,7 @@ import PeerCacheTestTraits
         _ kind: RequestKind,
         _ peer: CachePeer,
         over connection: PeerConnection,
-        completion: @escaping @Sendable (PeerConnection.CallResult) -> Void
+        completion: @escaping @Sendable (Response) -> Void
     ) {
         guard let slot = Slot(index: 0), let sizes = QuorumSizes(copies: 3, readFrom: 2, ackedBy: 2) else { return }
         let digest = peer.cluster.table.routing.digest

@@ -3,7 +3,7 @@
 import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
-import PeerCacheTransport
+@testable import PeerCacheTransport
 @testable import PeerCacheRPC
 import Testing
 @testable import PeerCacheTestSupport

@@ -10,8 +10,8 @@ import Testing
 @Suite(.realTime, .timeLimit(.minutes(2))) struct CallCancellationTests {
     private let id = PeerID(high: 0xF0, low: 1)
 
-    private func call(_ connection: PeerConnection, mustSend: Bool = false) async -> Result<PeerResponse, PeerCallError> {
-        await connection.call(deadlineNanoseconds: .max, mustSend: mustSend) { id, frames in
+    private func call(_ connection: PeerConnection, mustSend: Bool = false) async -> Response {
+        await connection.call(deadlineNanoseconds: .max, cancellation: mustSend ? .sendAnyway : .abort) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)
@@ -64,7 +64,7 @@ import Testing
         }
     }
 
-    /// A cancelled task sends its request only if `mustSend` is set. Replicated writes need this option, because they must be sent even if
+    /// A cancelled task sends its request only with `sendAnyway`. Replicated writes need this policy, because they must be sent even if
     /// the caller no longer waits for the response.
     @Test(arguments: [true, false]) func cancelledTaskSendsOnlyWithMustSend(mustSend: Bool) async throws {
         try await withUnresponsivePeer { connection, peer in
@@ -95,16 +95,6 @@ import Testing
                 return -1
             }
             #expect(requests == (mustSend ? 1 : 0))
-        }
-    }
-}
-
-extension Result where Failure == PeerCallError {
-    fileprivate var error: PeerCallError? {
-        if case .failure(let error) = self {
-            error
-        } else {
-            nil
         }
     }
 }

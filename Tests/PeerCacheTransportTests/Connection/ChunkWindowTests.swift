@@ -227,7 +227,7 @@ import Testing
                 request.chunkedBytes = UInt64(value.readableBytes)
                 frames.append(request)
             }
-            #expect(throws: PeerCallError.timedOut) { try answer.get() }
+            #expect(answer.error == .timedOut)
             send(2 * WireLimits.chunkBytes, on: connection)
             // One chunk was sent before the timeout, and the next value follows it directly.
             let isPosted = try await readChunks(3, of: peer) { id, _ in id >> 63 == 1 }

@@ -12,7 +12,7 @@ import Testing
 @Suite(.realTime, .timeLimit(.minutes(2))) struct DirectWriteTests {
     /// Sends a `set` request with a value of the given size. The peer responds without reading the request.
     private func call(_ connection: PeerConnection, bytes: Int, answeredBy peer: UncheckedBox<RawPeer>, number: UInt8 = 0) async throws {
-        let answer = Recorder<PeerConnection.CallResult>()
+        let answer = Recorder<Response>()
         let value = [UInt8](repeating: number, count: bytes)
         var sent: UInt64 = 0
         connection.call(nowNanoseconds: ClusterClock.monotonicNanoseconds, deadlineNanoseconds: .max, completion: { answer.append($0) }) {
@@ -29,7 +29,7 @@ import Testing
         let response = SampleFrame.bytes(of: [.response(OwnedResponse(id: sent, status: .ok))])
         #expect(try await RawPeer.blocking { peer.value.write(response) })
         #expect(try await eventually { !answer.all.isEmpty })
-        #expect(throws: Never.self) { try answer.all.first?.get() }
+        #expect(answer.all.first?.status == .ok)
     }
 
     /// If gossip was sent after the last response, the next call goes through the event loop. The test therefore makes several attempts.

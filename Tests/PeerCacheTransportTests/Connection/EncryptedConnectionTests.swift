@@ -80,7 +80,7 @@ import Testing
                     nowNanoseconds: ClusterClock.monotonicNanoseconds,
                     deadlineNanoseconds: .max,
                     completion: {
-                        if case .success = $0 {
+                        if $0.error == nil {
                             answered.withLock { $0 += 1 }
                         }
                     }

@@ -74,7 +74,7 @@ import Testing
             #expect(try await eventually { bench.handler.closed == 1 })
             // Make sure that the test ends even if the connection was not closed.
             peer.closeBothWays()
-            #expect(await call.isClosed)
+            #expect(await call.error == .closed)
         }
     }
 }

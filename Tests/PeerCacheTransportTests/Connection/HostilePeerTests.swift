@@ -131,11 +131,11 @@ import Testing
                 request.id = id
                 frames.append(request)
             }
-            guard case .success(let response) = answer else {
+            guard case .value(let found, _, _) = answer else {
                 Issue.record("\(answer)")
                 return
             }
-            #expect(response.value == ByteBuffer(bytes: value))
+            #expect(found.bytes == ByteBuffer(bytes: value))
             #expect(try await served)
         }
     }
@@ -162,7 +162,7 @@ import Testing
             #expect(try await eventually { directory.connection(to: id(1)) == nil })
             #expect(connection.requestsInFlight == 1, "the request stays in flight until the connection closes")
             peer.value.closeBothWays()
-            #expect(await unanswered.isClosed)
+            #expect(await unanswered.error == .closed)
         }
     }
 
@@ -191,16 +191,6 @@ import Testing
             _ = peer.value.write(SampleFrame.bytes(of: [.gossip(ping), .request(OwnedRequest(kind: .readClock))]))
             #expect(try await eventually { bench.handler.requests == 1 && connection.gossipQueued == 0 })
             #expect(connection.gossipQueuedPeak <= PeerConnection.gossipQueuedMax)
-        }
-    }
-}
-
-extension Result<PeerResponse, PeerCallError> {
-    var isClosed: Bool {
-        if case .failure(.closed) = self {
-            true
-        } else {
-            false
         }
     }
 }

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
             request.chunkedBytes = UInt64(Self.megabyte)
             frames.append(request)
         }
-        if case .failure(let error) = answer {
+        if let error = answer.error {
             return error
         }
         return nil

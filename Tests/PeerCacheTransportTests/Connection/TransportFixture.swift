@@ -130,7 +130,7 @@ final class Recorder<Element: Sendable>: Sendable {
 }
 
 /// A request handler that counts requests. It responds only if the test does so in `onRequest`.
-final class RequestCounter: PeerRequestHandler {
+final class RequestCounter: MessageHandler {
     private let state = Lock((requests: 0, closed: 0))
     /// Called on the event loop with each request's ID.
     let onRequest = Lock<(@Sendable (UInt64, PeerConnection) -> Void)?>(nil)
@@ -138,9 +138,9 @@ final class RequestCounter: PeerRequestHandler {
     /// The number of connections that have closed.
     var closed: Int { state.withLock { $0.closed } }
 
-    func handle(_ request: WireRequest, on connection: PeerConnection) {
+    func handle(_ message: IncomingMessage) {
         state.withLock { $0.requests += 1 }
-        onRequest.withLock { $0 }?(request.id, connection)
+        onRequest.withLock { $0 }?(message.reply.id, message.reply.connection)
     }
 
     func cancelled(requestID: UInt64, on connection: PeerConnection) {}
@@ -148,6 +148,14 @@ final class RequestCounter: PeerRequestHandler {
 
     func closed(_ connection: PeerConnection) {
         state.withLock { $0.closed += 1 }
+    }
+}
+
+extension Response {
+    /// The reason why the call got no response, or `nil` if it got one.
+    var error: PeerCallError? {
+        guard case .unanswered(let error) = self else { return nil }
+        return error
     }
 }
 

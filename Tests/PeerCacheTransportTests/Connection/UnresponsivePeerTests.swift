@@ -14,12 +14,12 @@ import Testing
         _ connection: PeerConnection,
         failsFast: Bool = true,
         silenceLimit: Int64? = nil
-    ) async -> Result<ResponseStatus, PeerCallError> {
+    ) async -> Response {
         await connection.call(deadlineNanoseconds: .max, failsFastIfUnresponsive: failsFast, silenceLimit: silenceLimit) { id, frames in
             var request = WireRequest(kind: .get, cache: UnsafeRawBufferPointer(start: nil, count: 0))
             request.id = id
             frames.append(request)
-        }.map(\.status)
+        }
     }
 
     private func answers(to requests: [UInt64]) -> [UInt8] {
@@ -33,11 +33,11 @@ import Testing
     @Test func callsFailFastUntilUnresponsivePeerRecovers() async throws {
         try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(1) }) { bench in
             let (peer, connection) = try await bench.peer(id)
-            #expect(await call(connection) == .failure(.timedOut))
+            #expect(await call(connection).error == .timedOut)
             // These calls must fail immediately. Otherwise, each call would wait one second for the timeout.
             let start = ContinuousClock.now
             for _ in 0..<100 {
-                #expect(await call(connection) == .failure(.timedOut))
+                #expect(await call(connection).error == .timedOut)
             }
             #expect(ContinuousClock.now - start < .seconds(20))
             #expect(connection.requestsInFlight == 0)
@@ -53,7 +53,7 @@ import Testing
                     }
                 }
             }
-            try await until("the peer is responsive again") { await call(connection) == .success(.ok) }
+            try await until("the peer is responsive again") { await call(connection).status == .ok }
             peer.closeBothWays()
             try await answer
         }
@@ -62,12 +62,12 @@ import Testing
     @Test func silenceLimitEndsACallBeforeThePeerCountsAsUnresponsive() async throws {
         try await TransportFixture.run(limits: { $0.unresponsiveTimeout = .seconds(10_000) }) { bench in
             let (peer, connection) = try await bench.peer(id)
-            #expect(await call(connection, silenceLimit: 300_000_000) == .failure(.timedOut))
+            #expect(await call(connection, silenceLimit: 300_000_000).error == .timedOut)
             let isSent = Lock(false)
             let refused = await connection.call(deadlineNanoseconds: .max, silenceLimit: 100_000_000) { _, _ in
                 isSent.withLock { $0 = true }
             }
-            #expect(refused.map(\.status) == .failure(.timedOut), "the probe has been unanswered for longer than the limit")
+            #expect(refused.error == .timedOut, "the probe has been unanswered for longer than the limit")
             #expect(!isSent.withLock { $0 }, "the probe has been unanswered for longer than the limit")
             peer.closeBothWays()
         }
@@ -97,7 +97,7 @@ import Testing
                 }
                 return questions
             }
-            #expect(await call(connection) == .success(.ok))
+            #expect(await call(connection).status == .ok)
             peer.closeBothWays()
             #expect(try await questions >= 4)
         }

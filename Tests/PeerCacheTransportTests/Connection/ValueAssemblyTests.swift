@@ -48,10 +48,10 @@ private final class Bench {
         request.cache = [3]
         var header: ValueAssembly.Header?
         request.withWire { header = .request(StoredRequest($0)) }
-        return header ?? .response(PeerResponse(status: .ok))
+        return header ?? .response(StoredResponse(WireResponse(id: 1, status: .ok)))
     }
 
-    private let response = ValueAssembly.Header.response(PeerResponse(status: .ok))
+    private let response = ValueAssembly.Header.response(StoredResponse(WireResponse(id: 1, status: .ok)))
 
     /// A stored request must copy its fields, because their frame is freed before the last chunk of the value arrives.
     @Test func storedRequestCopiesItsFields() {

@@ -50,10 +50,10 @@ import PeerCacheTestTraits
 
     /// Sends a value. Without TLS, the calling thread may write a small value directly to the socket. Sending a small value therefore also
     /// checks that TLS disables direct writes.
-    private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> PeerResponse? {
+    private func call(_ connection: PeerConnection, sending value: [UInt8]) async -> Response {
         let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
         let isLarge = value.count > WireLimits.chunkBytes
-        let answer = await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
+        return await connection.call(deadlineNanoseconds: deadline, large: isLarge ? ByteBuffer(bytes: value) : nil) { id, frames in
             value.withUnsafeBytes { bytes in
                 var request = WireRequest(kind: .set, cache: UnsafeRawBufferPointer(start: nil, count: 0))
                 request.id = id
@@ -65,7 +65,6 @@ import PeerCacheTestTraits
                 frames.append(request)
             }
         }
-        return try? answer.get()
     }
 
     @Test func allTrafficIsEncrypted() async throws {
@@ -82,7 +81,7 @@ import PeerCacheTestTraits
             let values = [10, 1_000, 50_000].map { Array(String(repeating: marker, count: $0).utf8) }
             for value in values {
                 let answer = await call(connection, sending: value)
-                #expect(answer?.status == .ok)
+                #expect(answer.status == .ok)
             }
             let recorded = Data(relay.recorded)
             #expect(recorded.count > values.reduce(0) { $0 + $1.count }, "the traffic passed through the relay")

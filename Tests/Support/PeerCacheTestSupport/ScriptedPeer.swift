@@ -4,7 +4,7 @@ import PeerCacheCore
 import PeerCacheMembership
 import PeerCacheProtocol
 import PeerCacheRPC
-import PeerCacheTransport
+@testable import PeerCacheTransport
 import Testing
 
 /// A fake cluster member that speaks the wire protocol and lets the test decide how to respond to each request.
@@ -98,7 +98,7 @@ final class ScriptedPeer: Sendable {
     /// The number of lease renewals received so far. Renewals are acknowledged without consulting the script.
     var renewalCount: Int { handler.renewals.withLock { $0 } }
 
-    private final class Handler: PeerRequestHandler {
+    private final class Handler: MessageHandler {
         let renewals = Lock(0)
         let kinds = Lock<[RequestKind]>([])
         let script: Script
@@ -109,7 +109,9 @@ final class ScriptedPeer: Sendable {
             self.answer = answer
         }
 
-        func handle(_ request: WireRequest, on connection: PeerConnection) {
+        func handle(_ message: IncomingMessage) {
+            let request = message.wire
+            let connection = message.reply.connection
             if request.kind == .renewLease {
                 renewals.withLock { $0 += 1 }
                 return connection.respond(WireResponse(id: request.id, status: .ok))

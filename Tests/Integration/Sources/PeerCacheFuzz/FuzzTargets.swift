@@ -260,7 +260,9 @@ enum FuzzTarget: UInt8, CaseIterable {
                 let bytes = step & 4 != 0 ? input.number() : UInt64(input.byte()) * 16
                 let empty = UnsafeRawBufferPointer(start: nil, count: 0)
                 let header: ValueAssembly.Header =
-                    isResponse ? .response(PeerResponse(status: .ok)) : .request(StoredRequest(WireRequest(kind: .set, cache: empty)))
+                    isResponse
+                    ? .response(StoredResponse(WireResponse(id: 1, status: .ok)))
+                    : .request(StoredRequest(WireRequest(kind: .set, cache: empty)))
                 _ = assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
             case 1:
                 let chunk = [UInt8](repeating: step, count: Int(input.byte()) * 16)

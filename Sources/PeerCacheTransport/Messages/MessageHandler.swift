@@ -2,19 +2,20 @@ package import PeerCacheCore
 package import PeerCacheProtocol
 
 /// Serves the requests that the transport receives. Its methods run on event loops, so they must respond immediately or start a task.
-package protocol PeerRequestHandler: AnyObject, Sendable {
-    /// Handles a request. Reply with ``PeerConnection/respond(_:large:)``. A request with ID 0 expects no response. The request's pointers
-    /// are valid only during this call.
-    func handle(_ request: WireRequest, on connection: PeerConnection)
+package protocol MessageHandler: AnyObject, Sendable {
+    /// Handles a request, and responds through ``IncomingMessage/reply``. The message's bytes are valid only during this call.
+    func handle(_ message: IncomingMessage)
     /// Called when the peer has cancelled a request.
     func cancelled(requestID: UInt64, on connection: PeerConnection)
+    /// Called when an owner reports that near-cache entries are stale.
     func invalidated(_ invalidation: WireInvalidation, by peer: PeerID)
     /// Called twice for a new connection: before it is added to the connection directory, and again afterwards. No other code can use the
     /// connection during the first call, so messages posted in that call are sent before any request.
     func opened(_ connection: PeerConnection)
+    /// Called after the connection has closed and its pending calls have failed.
     func closed(_ connection: PeerConnection)
 }
 
-extension PeerRequestHandler {
+extension MessageHandler {
     package func opened(_: PeerConnection) {}
 }

@@ -1,0 +1,225 @@
+package import NIOCore
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import Synchronization
+
+/// Sends requests that expect a response, and delivers the responses to their callers.
+extension PeerConnection {
+    /// Specifies what a call does if its task is cancelled.
+    package enum CancellationPolicy: Sendable {
+        /// The call fails at once, and the request is not sent if it has not been sent yet.
+        case abort
+        /// The call fails at once, but the request is still sent. Replication needs this.
+        case sendAnyway
+        /// The call sends the request and waits for the response.
+        case ignore
+    }
+
+    /// Describes how a request is queued and when it times out. The parameters of `call` explain the fields.
+    private struct CallOptions {
+        var sentNanoseconds: Int64
+        var deadlineNanoseconds: Int64
+        var large: ByteBuffer?
+        var mustSend = false
+        var failsFastIfUnresponsive = false
+        var silenceLimit: SilenceLimit?
+        var ignoresRequestLimit = false
+    }
+
+    /// Sends a request and waits for its response.
+    /// - Parameters:
+    ///   - nowNanoseconds: The current monotonic time.
+    ///   - deadlineNanoseconds: The monotonic deadline, which is checked every 100 ms.
+    ///   - large: The value, if it exceeds ``WireLimits/chunkBytes``. Set the request's `chunkedBytes` to the value's size. The call waits
+    ///     for enough memory to send the value, but not beyond the deadline.
+    ///   - cancellation: What happens if the calling task is cancelled. A large value that is still waiting for memory is never sent.
+    ///   - isAbandoned: Returns whether the caller has stopped waiting. A large value stays queued even if it is abandoned. If the
+    ///     abandoned values total more than ``ConnectionLimits/largeBytesMax``, the oldest fail with `overloaded`.
+    ///   - failsFastIfUnresponsive: Whether to fail with `timedOut` as soon as the peer is unresponsive. Set this if another peer can serve
+    ///     the request. If this is `false`, the request waits for ``ConnectionLimits/unresponsiveTimeout`` before it fails.
+    ///   - silenceLimit: Fails the call early with `timedOut` if the peer sends nothing for this many nanoseconds.
+    ///   - encode: Appends exactly one request with the given ID. It runs before the call waits for the response.
+    package func call(
+        nowNanoseconds: Int64 = ClusterClock.monotonicNanoseconds,
+        deadlineNanoseconds: Int64,
+        large: ByteBuffer? = nil,
+        cancellation: CancellationPolicy = .abort,
+        isAbandoned: (@Sendable () -> Bool)? = nil,
+        failsFastIfUnresponsive: Bool = false,
+        silenceLimit: Int64? = nil,
+        _ encode: (UInt64, inout OutboundFrames) -> Void
+    ) async -> Response {
+        if Task.isCancelled, cancellation == .abort {
+            return .unanswered(.cancelled)
+        }
+
+        var options = CallOptions(sentNanoseconds: nowNanoseconds, deadlineNanoseconds: deadlineNanoseconds, large: large)
+        options.mustSend = cancellation == .sendAnyway
+        options.failsFastIfUnresponsive = failsFastIfUnresponsive
+        if let large {
+            // A value with `isAbandoned` has a waiting caller, so it counts against the queue's limit only once it is abandoned.
+            let refusal = await reserveForRequest(
+                for: large.readableBytes,
+                isRetainedByQueue: options.mustSend && isAbandoned == nil,
+                isAbandoned: isAbandoned,
+                deadlineNanoseconds: deadlineNanoseconds
+            )
+            if let refusal {
+                return .unanswered(refusal)
+            }
+            options.sentNanoseconds = ClusterClock.monotonicNanoseconds
+        }
+        if let silenceLimit {
+            options.silenceLimit = SilenceLimit(silenceLimit, from: options.sentNanoseconds)
+        }
+
+        // The request ID, or 0 until the request is registered. It is written and read under the lock.
+        let requestID = Atomic<UInt64>(0)
+        return await withTaskCancellationHandler {
+            await withUnsafeContinuation { (continuation: UnsafeContinuation<Response, Never>) in
+                let isSent = send(for: .task(continuation), options) { id, frames in
+                    requestID.store(id, ordering: .relaxed)
+                    encode(id, &frames)
+                }
+                if isSent, Task.isCancelled, cancellation != .ignore {
+                    cancel(requestID)
+                }
+            }
+        } onCancel: {
+            if cancellation != .ignore {
+                cancel(requestID)
+            }
+        }
+    }
+
+    /// A callback-based variant of `call`. `completion` is called exactly once. It runs on the connection's event loop if the request was
+    /// sent, and on the calling thread otherwise.
+    ///
+    /// - Parameter ignoresRequestLimit: Sends the request even if ``ConnectionLimits/requestsMax`` others are in flight. The caller must
+    ///   bound the number of such requests.
+    package func call(
+        nowNanoseconds: Int64,
+        deadlineNanoseconds: Int64,
+        failsFastIfUnresponsive: Bool = false,
+        ignoresRequestLimit: Bool = false,
+        completion: @escaping @Sendable (Response) -> Void,
+        _ encode: (UInt64, inout OutboundFrames) -> Void
+    ) {
+        var options = CallOptions(sentNanoseconds: nowNanoseconds, deadlineNanoseconds: deadlineNanoseconds)
+        options.failsFastIfUnresponsive = failsFastIfUnresponsive
+        options.ignoresRequestLimit = ignoresRequestLimit
+        send(for: .callback(completion), options, encode)
+    }
+
+    /// Sends a request, and releases the reservation of its large value. If the request is refused, this resumes the waiter and returns
+    /// `false`.
+    @discardableResult
+    private func send(for waiter: PendingCall.Waiter, _ options: CallOptions, _ encode: (UInt64, inout OutboundFrames) -> Void) -> Bool {
+        let call = PendingCall(waiter: waiter)
+        var needsFlush = false
+        let refusal: PeerCallError? = state.withLock { state in
+            if let refusal = register(call, options, in: &state, encode) {
+                return refusal
+            }
+            if !sendDirectly(&state) {
+                needsFlush = state.beginFlush()
+            }
+            return nil
+        }
+
+        if let large = options.large {
+            releaseReservation(bytes: large.readableBytes)
+        }
+        if needsFlush {
+            scheduleFlush()
+        }
+        if let refusal {
+            call.resume(returning: .unanswered(refusal))
+            return false
+        }
+        return true
+    }
+
+    /// Adds the call to the request table and queues its request. Returns `nil` on success, or else the reason for the refusal.
+    private func register(
+        _ call: PendingCall,
+        _ options: CallOptions,
+        in state: inout State,
+        _ encode: (UInt64, inout OutboundFrames) -> Void
+    ) -> PeerCallError? {
+        guard state.acceptsRequests else { return .unreachable }
+        if options.failsFastIfUnresponsive, state.isUnresponsive {
+            return .timedOut
+        }
+        if let silenceLimit = options.silenceLimit, silenceLimit.duration <= state.unansweredNanoseconds {
+            return .timedOut
+        }
+        guard hasRoom(state) else { return .overloaded }
+
+        // Backdate a request that fails fast, so that it times out as soon as the peer becomes unresponsive.
+        let sentNanoseconds = options.failsFastIfUnresponsive ? .min : options.sentNanoseconds
+        let id = state.table.insert(
+            call,
+            sentNanoseconds: sentNanoseconds,
+            deadlineNanoseconds: options.deadlineNanoseconds,
+            silenceLimit: options.silenceLimit,
+            ignoresLimit: options.ignoresRequestLimit
+        )
+        guard let id else { return .overloaded }
+
+        encode(id, &state.frames)
+        let kind = state.frames.lastKind
+        state.table.updateWaiter(of: id) { $0.requestKind = kind }
+        if let large = options.large {
+            state.enqueue(large, id: id, isResponse: false, mustSend: options.mustSend)
+        }
+        return nil
+    }
+
+    /// Cancels a request whose task was cancelled. If the request is not registered yet, `call` cancels it after registering it.
+    private func cancel(_ requestID: borrowing Atomic<UInt64>) {
+        var needsFlush = false
+        var hasFreedMemory = false
+        let call: PendingCall? = state.withLock { state in
+            let id = requestID.load(ordering: .relaxed)
+            guard let call = state.table.take(id) else { return nil }
+            state.frames.append(cancel: id)
+            needsFlush = state.beginFlush()
+            hasFreedMemory = state.stopSending(id, isResponse: false)
+            return call
+        }
+
+        if hasFreedMemory {
+            grantReservations()
+        }
+        if needsFlush {
+            scheduleFlush()
+        }
+        call?.resume(returning: .unanswered(.cancelled))
+    }
+
+    // MARK: Called by the channel handler
+
+    func isAwaitingResponse(_ id: UInt64) -> Bool {
+        state.withLock { $0.table.isWaiting(id) }
+    }
+
+    /// Decodes a response and delivers it, unless its caller has stopped waiting.
+    /// - Parameter assembledValue: The response's value, if it has arrived in chunks.
+    func complete(with wire: WireResponse, assembledValue: ByteBuffer? = nil) {
+        guard let call = takeAnsweredCall(wire.id) else { return }
+        call.resume(returning: Response(wire, assembledValue: assembledValue, to: call.requestKind))
+    }
+
+    /// Fails a call whose response has arrived, but is too large to buffer.
+    func discardResponse(to id: UInt64) {
+        takeAnsweredCall(id)?.resume(returning: .unanswered(.overloaded))
+    }
+
+    private func takeAnsweredCall(_ id: UInt64) -> PendingCall? {
+        state.withLock { state in
+            state.responsesRead += 1
+            return state.table.take(id)
+        }
+    }
+}

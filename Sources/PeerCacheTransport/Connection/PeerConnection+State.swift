@@ -1,0 +1,87 @@
+internal import DequeModule
+internal import NIOCore
+
+extension PeerConnection {
+    /// The mutable state of a connection, which senders and the event loop share under one lock.
+    struct State {
+        var gossip = GossipQueue()
+        var frames: OutboundFrames
+        var table: RequestTable<PendingCall>
+        var largeValues = Deque<LargeValue>()
+        var lastChunkWasResponse = false
+        var budget = LargeValueBudget()
+        var window = ChunkWindow()
+        /// The number of received chunks that have not been acknowledged yet.
+        var chunksToAcknowledge = 0
+        var isFlushScheduled = false
+        /// The socket that senders use to bypass the event loop. `nil` if the connection is closed or file descriptors are scarce.
+        var directSocket: DirectSocket?
+        /// The number of responses in the most recent read.
+        var responsesRead = 0
+        /// Whether the channel may have buffered bytes that the socket has not accepted yet.
+        var mayHaveBufferedBytes = true
+        /// The remainder of a partial direct write, which must be sent before anything else.
+        var partialWrite: ByteBuffer?
+        /// `true` between ``PeerConnection/readStarted()`` and ``PeerConnection/readEnded()``.
+        var isReading = false
+        var isClosed = false
+        /// The monotonic time since which the channel has been unwritable, or `nil` if it is writable.
+        var stalledSince: Int64?
+        /// Whether this side closed the connection because the peer was not reading.
+        var hasTimedOut = false
+        var lastReceivedNanoseconds: Int64
+        var lastProbeNanoseconds: Int64 = .min
+        /// Whether the peer has sent nothing for `unresponsiveTimeout`. The event loop reads all pending input before it sets this flag.
+        /// Otherwise a pause of this process would make the peer look unresponsive.
+        var isUnresponsive = false
+        /// The age of the unanswered liveness probe at the last check. New requests with a shorter ``SilenceLimit`` fail at once.
+        var unansweredNanoseconds: Int64 = 0
+        /// The number of received gossip messages that have not been handled yet. `gossipQueuedPeak` is its highest value so far.
+        var gossipQueued = 0
+        var gossipQueuedPeak = 0
+        /// The last ID given to a posted large value, a memory reservation or a liveness probe. These are not in the request table.
+        var lastTransferID: UInt64 = 0
+        var closeState = CloseState()
+
+        /// The unanswered liveness probe, if there is one.
+        var silence: SilenceLimit.Silence? {
+            guard lastProbeNanoseconds > lastReceivedNanoseconds else { return nil }
+            return SilenceLimit.Silence(lastReceived: lastReceivedNanoseconds, probedAt: lastProbeNanoseconds)
+        }
+
+        var acceptsRequests: Bool { !isClosed && closeState.deadline == nil }
+
+        /// Whether no request is in flight and nothing is waiting to be sent.
+        var isIdle: Bool {
+            guard table.count == 0 else { return false }
+            return frames.isEmpty && gossip.isEmpty && budget.isEmpty
+        }
+
+        /// Marks a flush as scheduled. If this returns `true`, the caller must call `scheduleFlush()` after it has released the lock.
+        mutating func beginFlush() -> Bool {
+            if isFlushScheduled {
+                return false
+            }
+            isFlushScheduled = true
+            return true
+        }
+
+        /// Returns an ID for a request that is not in the request table. The highest bit distinguishes it from the table's IDs.
+        mutating func makeUntrackedRequestID() -> UInt64 {
+            let untrackedBit: UInt64 = 1 << 63
+            lastTransferID &+= 1
+            return untrackedBit | lastTransferID
+        }
+    }
+
+    /// The progress of a graceful close. The connection first rejects new requests, then exchanges goodbyes, and then closes.
+    struct CloseState {
+        var deadline: Int64?
+        var hasSentGoodbye = false
+        var hasReceivedGoodbye = false
+        /// Whether to close without waiting for pending responses. This is true for every goodbye except `duplicate`.
+        var isFinal = false
+
+        var hasExchangedGoodbyes: Bool { hasSentGoodbye && hasReceivedGoodbye }
+    }
+}

@@ -1,0 +1,140 @@
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+internal import PeerCacheStore
+
+// Maps the fields of a ``WireRequest`` to a ``Request`` and its content. `RequestEncoding.swift` does the opposite.
+
+extension Request {
+    init(_ wire: WireRequest, from role: PeerRole) {
+        // Observers do not receive invalidations, so they must not keep near-cache entries.
+        let usesNear = wire.has(.usesNear) && role == .peer
+        self =
+            switch wire.kind {
+            case .get:
+                Self.singleRead(wire, usesNear: usesNear)
+            case .getMany:
+                .getMany(usesNear: usesNear)
+            case .endLease:
+                .endLease(wire.lease, replacing: wire.stamp, wire.leaseOutcome)
+            case .renewNear:
+                .renewNear
+            case .inspect:
+                .inspect
+            case .listKeys:
+                .listKeys(placement: wire.placement)
+            case .set, .remove:
+                .write(start: wire.stamp, fence: wire.fence, usesNear: usesNear)
+            case .writeMany:
+                .writeMany(start: wire.stamp, fence: wire.fence, ttl: wire.ttl, jitter: wire.jitter, isRemoval: wire.has(.tombstone))
+            case .removeOlder:
+                .removeOlder(than: wire.stamp)
+            case .readForUpdate:
+                .readForUpdate(isReadOnly: wire.has(.readOnly), wantsUpdateLock: wire.has(.updateLock))
+            case .compareAndSet where wire.has(.updateLock):
+                .releaseUpdateLock(wire.updateLock)
+            case .compareAndSet:
+                .compareAndSet(
+                    start: wire.stamp,
+                    expected: wire.expectedStamp,
+                    updateLock: wire.updateLock,
+                    preserving: wire.preservedAttributes
+                )
+            case .clear:
+                .clear(upTo: wire.stamp, wire.removalScope)
+            case .removeTags:
+                .removeTags(wire.removalScope)
+            case .replicate:
+                .replicate(wire.stamp)
+            case .reportReads:
+                .reportReads
+            case .readClock:
+                .readClock
+            case .renewLease:
+                .renewLease
+            case .slotReport:
+                .slotReport(placement: wire.placement)
+            case .pull:
+                .pull(
+                    isTakeover: wire.has(.transfer),
+                    allowsExpired: wire.has(.allowsExpired),
+                    since: wire.stamp.clock,
+                    placement: wire.placement
+                )
+            case .compare:
+                .compare
+            case .announceCaches:
+                .announceCaches
+            case .status:
+                .status
+            case .compareEverywhere:
+                .compareEverywhere(wire.stamp, placement: wire.placement)
+            case .quorumRead:
+                .quorumRead(wire.quorumSizes, placement: wire.placement, value: wire.wantedValue)
+            case .quorumStore:
+                .quorumStore(wire.quorumSizes, placement: wire.placement, wire.stamp)
+            case .seal:
+                .seal(placement: wire.placement)
+            case .lock:
+                .lock(
+                    token: wire.transaction,
+                    waitMilliseconds: wire.lockWaitMilliseconds,
+                    isReadOnly: wire.has(.readOnly),
+                    wantsValues: wire.has(.wantsValue),
+                    quorumSizes: wire.quorumSizes
+                )
+            case .unlock:
+                .unlock(token: wire.transaction)
+            case .validate:
+                .validate(since: wire.expectedStamp)
+            case .invalidateFromRegion:
+                .invalidateFromRegion(digest: wire.digest, expected: wire.expectedStamp)
+            case .invalidateBuckets:
+                .invalidateBuckets(placement: wire.placement)
+            case .handOffDirtyBuckets:
+                .handOffDirtyBuckets
+            case .takeFromRateLimit:
+                .takeFromRateLimit
+            case .publish:
+                .publish
+            }
+    }
+
+    /// Decodes one of the requests that share the wire kind `get`.
+    private static func singleRead(_ wire: WireRequest, usesNear: Bool) -> Request {
+        if wire.has(.fallback) {
+            if wire.has(.transfer) {
+                return .fetch(allowsExpired: wire.has(.allowsExpired), onlyIfSmall: wire.has(.onlyIfSmall))
+            }
+            if wire.has(.refresh) {
+                return .reload(replacing: wire.stamp, callerCanLoad: wire.has(.callerLoads))
+            }
+            return .getFromReplica(allowsExpired: wire.has(.allowsExpired))
+        }
+        if wire.has(.refresh) {
+            return .refresh(above: wire.stamp)
+        }
+        if wire.expectedStamp != .zero {
+            return .getReplacement(of: wire.expectedStamp, loadedBy: wire.loader)
+        }
+        return .get(loadedBy: wire.loader, known: wire.stamp, usesNear: usesNear)
+    }
+}
+
+extension ContentView {
+    init(_ wire: WireRequest) {
+        let isMarkedAsRemoval = wire.has(.tombstone) || wire.kind == .remove
+        let isReplicated = wire.kind == .replicate || wire.kind == .quorumStore
+
+        // Only values have tags, so tags override the mark.
+        if !isMarkedAsRemoval || !wire.tags.isEmpty {
+            let writeKind: WriteKind = wire.has(.fill) ? .fill : .explicit
+            self = .value(wire.value, ttl: wire.ttl, writeKind, tags: wire.tags)
+        } else if wire.kind == .endLease, let ttl = wire.ttl {
+            self = .absence(ttl: ttl)
+        } else if isReplicated, WireAbsence.isAbsence(by: wire.value) {
+            self = .absence(ttl: wire.ttl ?? .zero)
+        } else {
+            self = .tombstone(version: SourceVersion.read(wire.value))
+        }
+    }
+}

@@ -1,0 +1,69 @@
+internal import PeerCacheCore
+internal import PeerCacheProtocol
+
+/// Converts between a request's wire fields and the parameters of ``Request``.
+extension WireRequest {
+    func has(_ flag: RequestFlags) -> Bool {
+        flags.contains(flag)
+    }
+
+    mutating func set(_ flag: RequestFlags, if condition: Bool = true) {
+        if condition {
+            flags.formUnion(flag)
+        }
+    }
+
+    var ttl: Duration? {
+        get { ttlMilliseconds.map(Duration.init(milliseconds:)) }
+        set { ttlMilliseconds = newValue.map { UInt64($0.millisecondsRoundedUp) } }
+    }
+
+    var quorumSizes: QuorumSizes? {
+        get { QuorumSizes(code: quorumCode) }
+        set { quorumCode = newValue?.code ?? 0 }
+    }
+
+    var loader: Request.Loader {
+        if has(.callerLoads) {
+            return .caller
+        }
+        return has(.callerLoadsIfOwnerCannot) ? .callerIfOwnerCannot : .owner
+    }
+
+    mutating func set(_ loader: Request.Loader) {
+        set(.callerLoads, if: loader == .caller)
+        set(.callerLoadsIfOwnerCannot, if: loader == .callerIfOwnerCannot)
+    }
+
+    var removalScope: RemovalScope { RemovalScope(placement: placement, isFromRegion: has(.fromRegion)) }
+
+    mutating func set(_ scope: RemovalScope) {
+        placement = scope.placement
+        set(.fromRegion, if: scope.isFromRegion)
+    }
+
+    var leaseOutcome: Request.LeaseOutcome {
+        guard has(.failed) else {
+            return has(.unstored) ? .unstored : .loaded
+        }
+        // A failed load carries the error's description as its value. The other two outcomes have no value.
+        guard has(.tombstone) else { return .failed }
+        return has(.unstored) ? .tooLarge : .abandoned
+    }
+
+    var wantedValue: Request.WantedValue {
+        guard has(.wantsValue) else { return .none }
+        return has(.onlyIfSmall) ? .ifSmall : .always
+    }
+
+    var preservedAttributes: UpdateAction.PreservedAttributes {
+        var attributes = UpdateAction.PreservedAttributes(rawValue: 0)
+        if has(.preservesExpiry) {
+            attributes.formUnion(.expiry)
+        }
+        if has(.preservesTags) {
+            attributes.formUnion(.tags)
+        }
+        return attributes
+    }
+}
