@@ -11,11 +11,15 @@ package struct BatchBuilder: ~Copyable {
     package static let entriesTarget = 1_000
     /// A value above this size is left out of the batch, and the receiver fetches it separately.
     package static let valueBytesMax = 16 * 1024
+    /// The number of the field `TransferBatch.buckets` in `peer.proto`.
+    private static let bucketsField: UInt8 = 2
 
+    /// The encoded buckets that have been ended.
     private(set) var bytes: [UInt8] = []
     private(set) var hasWatermarks = false
     private var entryCount = 0
     private var cacheNames: [[UInt8]] = []
+    /// Maps each cache's index in the store to its position in ``cacheNames``.
     private var cachePositions: [UInt16: UInt32] = [:]
     /// The entries of the current bucket. Their contents are stored in ``arena``, and add up to ``entryBytes`` bytes.
     private var entries: [Peercache__Entry] = []
@@ -41,13 +45,14 @@ package struct BatchBuilder: ~Copyable {
         name: () -> [UInt8]
     ) {
         var entry = makeEntry(cache, info.stamp, name: name)
-        let kind: WireEntry.Kind = info.isTombstone ? .tombstone : content == nil ? .deferred : .value
         entry.key = arena.data(key)
-        entry.kind = kind.rawValue
+        entry.kind = Self.kind(of: info, content: content).rawValue
         entry.ttl_ms = WireEncoder.encoded(info.ttlMilliseconds)
+
         if info.isAbsence {
             entry.value = arena.data(WireAbsence.value)
-        } else if let (tags, value) = content.map(info.split) {
+        } else if let content {
+            let (tags, value) = info.split(content)
             if tags.isEmpty {
                 entry.value = arena.data(value)
             } else {
@@ -57,16 +62,27 @@ package struct BatchBuilder: ~Copyable {
         } else if info.sourceVersion > 0 {
             entry.value = withUnsafeBytes(of: info.sourceVersion.bigEndian) { arena.data($0) }
         }
+
         entryBytes += entry.key.len + entry.tags.len + entry.value.len + entry.tagged_value.len
         entries.append(entry)
     }
 
+    private static func kind(of info: EntryInfo, content: UnsafeRawBufferPointer?) -> WireEntry.Kind {
+        if info.isTombstone {
+            return .tombstone
+        }
+        return content == nil ? .deferred : .value
+    }
+
+    /// Returns an entry without a key or a value, and adds its cache to the batch's list of names if it is not there yet.
     private mutating func makeEntry(_ cache: CacheIndex, _ stamp: Stamp, name: () -> [UInt8]) -> Peercache__Entry {
         var entry = empty(peercache__entry__init)
         entry.stamp_clock = stamp.clock
         entry.stamp_origin = stamp.origin
-        entry.cache = cachePositions[cache.value] ?? UInt32(cacheNames.count)
-        if entry.cache == cacheNames.count {
+        if let position = cachePositions[cache.value] {
+            entry.cache = position
+        } else {
+            entry.cache = UInt32(cacheNames.count)
             cachePositions[cache.value] = entry.cache
             cacheNames.append(name())
         }
@@ -82,16 +98,20 @@ package struct BatchBuilder: ~Copyable {
         name: (CacheIndex) -> [UInt8] = { _ in [] }
     ) {
         guard !entries.isEmpty || watermark > .zero else { return }
-        hasWatermarks = hasWatermarks || watermark > .zero
-        let perCache = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
+        if watermark > .zero {
+            hasWatermarks = true
+        }
+
+        let watermarkEntries = cacheWatermarks.map { cache, watermark in makeEntry(cache, watermark) { name(cache) } }
         var message = empty(peercache__bucket__init)
         message.index = UInt32(bucket.index)
         message.watermark_clock = watermark.clock
         message.watermark_origin = watermark.origin
         (message.n_entries, message.entries) = arena.messages(entries)
-        (message.n_cache_watermarks, message.cache_watermarks) = arena.messages(perCache)
-        WireEncoder.pack(&message, field: 2) { bytes.append($0, $1) }
-        entryCount += entries.count + perCache.count
+        (message.n_cache_watermarks, message.cache_watermarks) = arena.messages(watermarkEntries)
+        WireEncoder.pack(&message, fieldNumber: Self.bucketsField) { count, write in bytes.append(count: count, writingWith: write) }
+
+        entryCount += entries.count + watermarkEntries.count
         entries.removeAll(keepingCapacity: true)
         entryBytes = 0
         arena.reset(cap: .max)
@@ -104,11 +124,11 @@ package struct BatchBuilder: ~Copyable {
     ///   - watermarks: Per-cache watermarks. The receiver uses the lower of a cache's watermark and the bucket's watermark.
     package consuming func finish(slots: Int, next: Int, watermarks: [(cache: [UInt8], stamp: Stamp)] = []) -> [UInt8] {
         // The header is encoded separately. Concatenating it with the buckets produces one valid protobuf message.
-        let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] page, arena in
-            page.slots = UInt32(slots)
-            page.next = UInt32(next)
-            (page.n_caches, page.caches) = arena.repeated(cacheNames.map { arena.data($0) })
-            (page.n_watermarks, page.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
+        let head = PayloadEncoder.packed(peercache__transfer_batch__init) { [cacheNames] message, arena in
+            message.slots = UInt32(slots)
+            message.next = UInt32(next)
+            (message.n_caches, message.caches) = arena.repeated(cacheNames.map { arena.data($0) })
+            (message.n_watermarks, message.watermarks) = arena.messages(PayloadEncoder.cacheWatermarks(watermarks, arena))
         }
         return head + bytes
     }

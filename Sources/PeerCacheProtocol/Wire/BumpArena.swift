@@ -6,8 +6,10 @@ internal import CPeerCacheProtobuf
 /// and the frame is rejected. A reset keeps the first block of memory, so ordinary frames need no heap allocation.
 package final class BumpArena {
     private struct State {
+        /// The block that allocations come from.
         var current: UnsafeMutableRawPointer
         var currentBytes: Int
+        /// The start of the unused part of the current block.
         var offset = 0
         var allocatedBytes = 0
         var cap = 0
@@ -17,15 +19,15 @@ package final class BumpArena {
     private static let blockBytes = 64 * 1024
     private static let alignment = 16
 
-    private let first: UnsafeMutableRawPointer
+    private let firstBlock: UnsafeMutableRawPointer
     /// The state needs a stable address, because protobuf-c passes it back to the allocation callback.
     private let state: UnsafeMutablePointer<State>
     private let allocator: UnsafeMutablePointer<ProtobufCAllocator>
 
     package init() {
-        first = .allocate(byteCount: Self.blockBytes, alignment: Self.alignment)
+        firstBlock = .allocate(byteCount: Self.blockBytes, alignment: Self.alignment)
         state = .allocate(capacity: 1)
-        state.initialize(to: State(current: first, currentBytes: Self.blockBytes))
+        state.initialize(to: State(current: firstBlock, currentBytes: Self.blockBytes))
         allocator = .allocate(capacity: 1)
         allocator.initialize(
             to: ProtobufCAllocator(
@@ -41,7 +43,7 @@ package final class BumpArena {
         allocator.deallocate()
         state.deinitialize(count: 1)
         state.deallocate()
-        first.deallocate()
+        firstBlock.deallocate()
     }
 
     /// The number of bytes allocated since the last reset.
@@ -62,7 +64,7 @@ package final class BumpArena {
             block.deallocate()
         }
         state.pointee.extraBlocks.removeAll()
-        state.pointee.current = first
+        state.pointee.current = firstBlock
         state.pointee.currentBytes = Self.blockBytes
         // Make every allocation fail until the next reset.
         state.pointee.offset = Self.blockBytes
@@ -73,15 +75,19 @@ package final class BumpArena {
     /// - Parameter initialize: The message type's `init` function. It provides the descriptor, whose address Swift cannot take directly.
     func unpack<Message>(_ bytes: UnsafeRawBufferPointer, _ initialize: (UnsafeMutablePointer<Message>?) -> Void) -> Message? {
         let descriptor = withUnsafeBytes(of: empty(initialize)) { $0.load(as: ProtobufCMessage.self).descriptor }
-        let message = protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self))
-        return message.map { UnsafeRawPointer($0).load(as: Message.self) }
+        let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
+        guard let message = protobuf_c_message_unpack(descriptor, allocator, bytes.count, start) else { return nil }
+        return UnsafeRawPointer(message).load(as: Message.self)
     }
 
     private static func allocate(_ data: UnsafeMutableRawPointer?, _ count: Int) -> UnsafeMutableRawPointer? {
-        guard let state = data?.assumingMemoryBound(to: State.self), count >= 0, count <= state.pointee.cap else { return nil }
-        let rounded = (max(count, 1) + alignment - 1) & ~(alignment - 1)
+        guard let state = data?.assumingMemoryBound(to: State.self) else { return nil }
+        // Check the size before rounding it, so that the rounding cannot overflow.
+        guard count >= 0, count <= state.pointee.cap else { return nil }
+        let rounded = roundedUpToAlignment(max(count, 1))
         guard rounded <= state.pointee.cap - state.pointee.allocatedBytes else { return nil }
         state.pointee.allocatedBytes += rounded
+
         if rounded > state.pointee.currentBytes - state.pointee.offset {
             let bytes = max(rounded, blockBytes)
             let block = UnsafeMutableRawPointer.allocate(byteCount: bytes, alignment: alignment)
@@ -90,8 +96,15 @@ package final class BumpArena {
             state.pointee.currentBytes = bytes
             state.pointee.offset = 0
         }
-        defer { state.pointee.offset += rounded }
-        return state.pointee.current + state.pointee.offset
+
+        let allocation = state.pointee.current + state.pointee.offset
+        state.pointee.offset += rounded
+        return allocation
+    }
+
+    private static func roundedUpToAlignment(_ count: Int) -> Int {
+        let mask = alignment - 1
+        return (count + mask) & ~mask
     }
 }
 
@@ -106,7 +119,7 @@ extension BumpArena {
     }
 
     /// Copies the elements of a repeated field, and returns the count and the address that protobuf-c expects.
-    func repeated<Element: BitwiseCopyable>(_ elements: some Collection<Element>) -> (Int, UnsafeMutablePointer<Element>?) {
+    func repeated<Element: BitwiseCopyable>(_ elements: some Collection<Element>) -> (count: Int, start: UnsafeMutablePointer<Element>?) {
         let count = elements.count
         guard count > 0 else {
             return (0, nil)
@@ -120,11 +133,12 @@ extension BumpArena {
     }
 
     /// Copies the messages of a repeated field, and returns them as the array of pointers that protobuf-c expects.
-    func messages<Message: BitwiseCopyable>(_ messages: [Message]) -> (Int, UnsafeMutablePointer<UnsafeMutablePointer<Message>?>?) {
+    func messages<Message: BitwiseCopyable>(_ messages: [Message]) -> (count: Int, start: RepeatedMessages<Message>) {
         let (count, start) = repeated(messages)
         return repeated((0..<count).lazy.map { start?.advanced(by: $0) })
     }
 
+    /// Copies the contents of a bytes field.
     func data(_ bytes: some Collection<UInt8>) -> ProtobufCBinaryData {
         let (count, start) = repeated(bytes)
         return ProtobufCBinaryData(len: count, data: start)

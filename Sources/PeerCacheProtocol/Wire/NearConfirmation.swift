@@ -34,18 +34,9 @@ package struct NearConfirmation: Hashable, Sendable {
         self = try PayloadDecoder.unpack(bytes, peercache__near_confirmation__init) { message throws(WireError) in
             guard message.n_removals <= WireLimits.itemsMax else { throw .tooManyItems }
             let caches = WireDecoder.elements(message.removals, message.n_removals)
-            guard caches.reduce(0, { $0 + $1.n_tags }) <= BulkInvalidationLog.tagsMax else { throw .tooManyItems }
-            let removals = try caches.map { raw throws(WireError) in
-                guard raw.n_tags == raw.n_clocks else { throw .undecodable }
-                let tags = UnsafeBufferPointer(start: raw.tags, count: raw.n_tags)
-                let clocks = UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks)
-                return Removals(
-                    cache: Array(try WireDecoder.cacheName(raw.cache)),
-                    clearedThrough: raw.cleared_through,
-                    tags: zip(tags, clocks).map { TagRemovalRecord(tag: HashedTag(rawValue: $0), clock: $1) },
-                    isIncomplete: raw.incomplete != 0
-                )
-            }
+            let tagCount = caches.reduce(0) { $0 + $1.n_tags }
+            guard tagCount <= BulkInvalidationLog.tagsMax else { throw .tooManyItems }
+            let removals = try caches.map(Removals.decode)
             return NearConfirmation(
                 number: message.number,
                 position: message.position,
@@ -62,17 +53,28 @@ package struct NearConfirmation: Hashable, Sendable {
             if !lostSlots.isEmpty {
                 message.lost_slots = arena.data(lostSlots.bytes)
             }
-            (message.n_removals, message.removals) = arena.messages(
-                removals.map { removals in
-                    var raw = empty(peercache__near_removals__init)
-                    raw.cache = arena.data(removals.cache)
-                    raw.cleared_through = removals.clearedThrough
-                    (raw.n_tags, raw.tags) = arena.repeated(removals.tags.map(\.tag.rawValue))
-                    (raw.n_clocks, raw.clocks) = arena.repeated(removals.tags.map(\.clock))
-                    raw.incomplete = removals.isIncomplete ? 1 : 0
-                    return raw
-                }
-            )
+            (message.n_removals, message.removals) = arena.messages(removals.map { $0.encoded(in: arena) })
         }
+    }
+}
+
+extension NearConfirmation.Removals {
+    fileprivate static func decode(_ message: Peercache__NearRemovals) throws(WireError) -> Self {
+        guard message.n_tags == message.n_clocks else { throw .undecodable }
+        let cache = try WireDecoder.cacheName(message.cache)
+        let tags = UnsafeBufferPointer(start: message.tags, count: message.n_tags)
+        let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
+        let records = zip(tags, clocks).map { tag, clock in TagRemovalRecord(tag: HashedTag(rawValue: tag), clock: clock) }
+        return Self(cache: Array(cache), clearedThrough: message.cleared_through, tags: records, isIncomplete: message.incomplete != 0)
+    }
+
+    fileprivate func encoded(in arena: BumpArena) -> Peercache__NearRemovals {
+        var message = empty(peercache__near_removals__init)
+        message.cache = arena.data(cache)
+        message.cleared_through = clearedThrough
+        (message.n_tags, message.tags) = arena.repeated(tags.map(\.tag.rawValue))
+        (message.n_clocks, message.clocks) = arena.repeated(tags.map(\.clock))
+        message.incomplete = isIncomplete ? 1 : 0
+        return message
     }
 }

@@ -38,16 +38,9 @@ package struct NearRenewal: Hashable, Sendable {
         self = try PayloadDecoder.unpack(bytes, peercache__near_renewal__init) { message throws(WireError) in
             guard message.n_reads <= Self.readsMax else { throw .tooManyItems }
             let caches = WireDecoder.elements(message.reads, message.n_reads)
-            guard caches.reduce(0, { $0 + $1.n_clocks }) <= Self.readsMax else { throw .tooManyItems }
-            let reads = try caches.map { raw throws(WireError) in
-                let keys = UnsafeRawBufferPointer(raw.keys)
-                guard WireKeys(keys, countMax: raw.n_clocks)?.count == raw.n_clocks else { throw .undecodable }
-                return Reads(
-                    cache: Array(try WireDecoder.cacheName(raw.cache)),
-                    keys: Array(keys),
-                    clocks: Array(UnsafeBufferPointer(start: raw.clocks, count: raw.n_clocks))
-                )
-            }
+            let readCount = caches.reduce(0) { $0 + $1.n_clocks }
+            guard readCount <= Self.readsMax else { throw .tooManyItems }
+            let reads = try caches.map(Reads.decode)
             return NearRenewal(position: message.position, reads: reads)
         }
     }
@@ -55,15 +48,25 @@ package struct NearRenewal: Hashable, Sendable {
     package var bytes: [UInt8] {
         PayloadEncoder.packed(peercache__near_renewal__init) { message, arena in
             message.position = position
-            (message.n_reads, message.reads) = arena.messages(
-                reads.map { reads in
-                    var raw = empty(peercache__near_reads__init)
-                    raw.cache = arena.data(reads.cache)
-                    raw.keys = arena.data(reads.keys)
-                    (raw.n_clocks, raw.clocks) = arena.repeated(reads.clocks)
-                    return raw
-                }
-            )
+            (message.n_reads, message.reads) = arena.messages(reads.map { $0.encoded(in: arena) })
         }
+    }
+}
+
+extension NearRenewal.Reads {
+    fileprivate static func decode(_ message: Peercache__NearReads) throws(WireError) -> Self {
+        let keys = UnsafeRawBufferPointer(message.keys)
+        let clocks = UnsafeBufferPointer(start: message.clocks, count: message.n_clocks)
+        guard WireKeys(keys, countMax: clocks.count)?.count == clocks.count else { throw .undecodable }
+        let cache = try WireDecoder.cacheName(message.cache)
+        return Self(cache: Array(cache), keys: Array(keys), clocks: Array(clocks))
+    }
+
+    fileprivate func encoded(in arena: BumpArena) -> Peercache__NearReads {
+        var message = empty(peercache__near_reads__init)
+        message.cache = arena.data(cache)
+        message.keys = arena.data(keys)
+        (message.n_clocks, message.clocks) = arena.repeated(clocks)
+        return message
     }
 }

@@ -16,6 +16,7 @@ package enum PayloadDecoder {
         package var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
     }
 
+    /// Unpacks a message into a temporary arena. Its pointers are valid only while `body` runs.
     static func unpack<Message, Result>(
         _ bytes: UnsafeRawBufferPointer,
         _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
@@ -38,18 +39,11 @@ package enum PayloadDecoder {
             guard message.n_caches <= WireLimits.itemsMax, message.n_buckets <= WireLimits.itemsMax else { throw .tooManyItems }
             let cacheNames = try UnsafeBufferPointer(start: message.caches, count: message.n_caches).map(WireDecoder.cacheName)
             var watermarks: [(cache: UnsafeRawBufferPointer, stamp: Stamp)] = []
-            try cacheWatermarks(message.watermarks, message.n_watermarks) { watermarks.append(($0, $1)) }
-            func decode(_ raw: Peercache__Entry) throws(WireError) -> WireEntry {
-                try entry(raw, caches: cacheNames.count)
-            }
+            try cacheWatermarks(message.watermarks, message.n_watermarks) { cache, stamp in watermarks.append((cache, stamp)) }
+
             for raw in WireDecoder.elements(message.buckets, message.n_buckets) {
-                guard let index = BucketIndex(index: Int(raw.index)) else { throw .undecodable }
-                let watermark = Stamp(clock: raw.watermark_clock, origin: raw.watermark_origin)
-                let entries = try WireDecoder.elements(raw.entries, raw.n_entries).map(decode)
-                let perCache = try WireDecoder.elements(raw.cache_watermarks, raw.n_cache_watermarks).map(decode).map {
-                    ($0.cache, $0.stamp)
-                }
-                let bucket = Bucket(index: index, watermark: watermark, entries: entries, cacheWatermarks: perCache, watermarks: watermarks)
+                var bucket = try bucket(raw, cacheCount: cacheNames.count)
+                bucket.watermarks = watermarks
                 body(bucket, cacheNames)
             }
             guard message.next < UInt32(BucketIndex.perSlot) else { throw .undecodable }
@@ -57,13 +51,29 @@ package enum PayloadDecoder {
         }
     }
 
-    private static func entry(_ message: Peercache__Entry, caches: Int) throws(WireError) -> WireEntry {
+    private static func bucket(_ message: Peercache__Bucket, cacheCount: Int) throws(WireError) -> Bucket {
+        guard let index = BucketIndex(index: Int(message.index)) else { throw .undecodable }
+        let watermark = Stamp(clock: message.watermark_clock, origin: message.watermark_origin)
+        let entries = try WireDecoder.elements(message.entries, message.n_entries).map { raw throws(WireError) in
+            try entry(raw, cacheCount: cacheCount)
+        }
+
+        var bucket = Bucket(index: index, watermark: watermark, entries: entries)
+        for raw in WireDecoder.elements(message.cache_watermarks, message.n_cache_watermarks) {
+            let keyless = try entry(raw, cacheCount: cacheCount)
+            bucket.cacheWatermarks.append((cache: keyless.cache, stamp: keyless.stamp))
+        }
+        return bucket
+    }
+
+    private static func entry(_ message: Peercache__Entry, cacheCount: Int) throws(WireError) -> WireEntry {
         let key = try WireDecoder.key(message.key)
         // Only values have tags. Commit 2917800d marks a value with more than seven tags as a tombstone.
         let rawKind = message.tags.len > 0 ? WireEntry.Kind.value.rawValue : message.kind
         let value = message.tagged_value.len > 0 ? message.tagged_value : message.value
         let tags = ValueTags(UnsafeRawBufferPointer(message.tags))
-        guard message.cache < UInt32(clamping: caches), let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
+        guard message.cache < UInt32(clamping: cacheCount) else { throw .undecodable }
+        guard let kind = WireEntry.Kind(rawValue: rawKind), let tags else { throw .undecodable }
         return WireEntry(
             cache: Int(message.cache),
             key: key,
@@ -78,7 +88,7 @@ package enum PayloadDecoder {
     package static func pull(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> PullRequest {
         try unpack(bytes, peercache__pull__init) { message throws(WireError) in
             guard message.n_slots <= PullRequest.slotsMax, message.bucket < UInt32(BucketIndex.perSlot) else { throw .tooManyItems }
-            let slots = try all(message.slots, message.n_slots) { Slot(index: $0) }
+            let slots = try indices(message.slots, message.n_slots) { Slot(index: $0) }
             return PullRequest(slots: slots, bucket: Int(message.bucket), isBucketOnly: message.bucket_only != 0)
         }
     }
@@ -100,8 +110,8 @@ package enum PayloadDecoder {
         }
     }
 
-    static func times(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__SlotsSince>?>?,
+    static func slotTimes(
+        _ pointers: RepeatedMessages<Peercache__SlotsSince>,
         _ count: Int
     ) throws(WireError) -> [SlotsSince] {
         guard count <= SlotsSince.countMax else { throw .tooManyItems }
@@ -111,7 +121,7 @@ package enum PayloadDecoder {
     }
 
     static func cacheWatermarks(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__CacheWatermark>?>?,
+        _ pointers: RepeatedMessages<Peercache__CacheWatermark>,
         _ count: Int,
         _ body: (UnsafeRawBufferPointer, Stamp) -> Void
     ) throws(WireError) {
@@ -127,7 +137,11 @@ package enum PayloadDecoder {
     }
 
     /// Converts wire numbers to slots or buckets, and throws if any is out of range.
-    static func all<Element>(_ numbers: UnsafePointer<UInt32>?, _ count: Int, _ element: (Int) -> Element?) throws(WireError) -> [Element] {
+    static func indices<Element>(
+        _ numbers: UnsafePointer<UInt32>?,
+        _ count: Int,
+        as element: (Int) -> Element?
+    ) throws(WireError) -> [Element] {
         let elements = UnsafeBufferPointer(start: numbers, count: count).compactMap { element(Int($0)) }
         guard elements.count == count else { throw .undecodable }
         return elements
@@ -136,29 +150,29 @@ package enum PayloadDecoder {
     package static func compare(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketSummary] {
         try unpack(bytes, peercache__compare__init) { message throws(WireError) in
             let count = message.n_buckets
-            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words, message.n_watermark_clocks == count,
-                message.n_watermark_origins == count
-            else { throw .tooManyItems }
-            return try (0..<count).map { position throws(WireError) in
-                guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
-                let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
-                return BucketSummary(
-                    index: index,
-                    watermark: Stamp(clock: message.watermark_clocks[position], origin: message.watermark_origins[position]),
-                    digest: BucketDigest(
-                        newestUnit: words[BucketDigest.units + 1],
-                        cells: Array(words.prefix(BucketDigest.units)),
-                        older: words[BucketDigest.units]
-                    )
-                )
-            }
+            guard count <= BucketSummary.countMax, message.n_words == count * BucketSummary.words else { throw .tooManyItems }
+            guard message.n_watermark_clocks == count, message.n_watermark_origins == count else { throw .tooManyItems }
+            return try (0..<count).map { position throws(WireError) in try summary(at: position, in: message) }
         }
+    }
+
+    private static func summary(at position: Int, in message: Peercache__Compare) throws(WireError) -> BucketSummary {
+        guard let index = BucketIndex(index: Int(message.buckets[position])) else { throw .undecodable }
+        let watermark = Stamp(clock: message.watermark_clocks[position], origin: message.watermark_origins[position])
+
+        // The digest's cells are followed by its two other words.
+        let words = UnsafeBufferPointer(start: message.words + position * BucketSummary.words, count: BucketSummary.words)
+        let cells = Array(words.prefix(BucketDigest.units))
+        let older = words[BucketDigest.units]
+        let newestUnit = words[BucketDigest.units + 1]
+        let digest = BucketDigest(newestUnit: newestUnit, cells: cells, older: older)
+        return BucketSummary(index: index, watermark: watermark, digest: digest)
     }
 
     package static func differences(_ bytes: UnsafeRawBufferPointer) throws(WireError) -> [BucketIndex] {
         try unpack(bytes, peercache__compare__init) { message throws(WireError) in
             guard message.n_buckets <= BucketSummary.countMax else { throw .tooManyItems }
-            return try all(message.buckets, message.n_buckets) { BucketIndex(index: $0) }
+            return try indices(message.buckets, message.n_buckets) { BucketIndex(index: $0) }
         }
     }
 }

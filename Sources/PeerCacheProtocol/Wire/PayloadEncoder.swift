@@ -27,7 +27,7 @@ package enum PayloadEncoder {
         }
     }
 
-    static func ownerships(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__SlotsSince] {
+    static func slotTimes(_ times: [SlotsSince], _ arena: BumpArena) -> [Peercache__SlotsSince] {
         times.map { time in
             var message = empty(peercache__slots_since__init)
             message.since = time.since
@@ -48,6 +48,7 @@ package enum PayloadEncoder {
 
     package static func compare(_ summaries: [BucketSummary]) -> [UInt8] {
         packed(peercache__compare__init) { message, arena in
+            // For each bucket, the digest's cells are followed by its two other words.
             let words = summaries.flatMap { $0.digest.cells + [$0.digest.older, $0.digest.newestUnit] }
             (message.n_buckets, message.buckets) = arena.repeated(summaries.map { UInt32($0.index.index) })
             (message.n_words, message.words) = arena.repeated(words)
@@ -66,17 +67,15 @@ package enum PayloadEncoder {
     static func packed<Message>(
         _ initialize: (UnsafeMutablePointer<Message>?) -> Void,
         _ fill: (inout Message, BumpArena) -> Void
-    )
-        -> [UInt8]
-    {
+    ) -> [UInt8] {
         BumpArena.withTemporary { arena in
             var message = empty(initialize)
             var bytes: [UInt8] = []
             fill(&message, arena)
             withUnsafePointer(to: &message) { message in
                 let base = WireEncoder.base(of: message)
-                bytes.append(protobuf_c_message_get_packed_size(base)) {
-                    protobuf_c_message_pack(base, $0.assumingMemoryBound(to: UInt8.self))
+                bytes.append(count: protobuf_c_message_get_packed_size(base)) { destination in
+                    protobuf_c_message_pack(base, destination.assumingMemoryBound(to: UInt8.self))
                 }
             }
             return bytes

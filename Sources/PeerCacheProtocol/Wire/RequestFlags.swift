@@ -1,4 +1,4 @@
-/// The bits of `Request.flags`. Their meaning depends on the kind of request.
+/// The bits of a request's `flags` field. Their meaning depends on the kind of request.
 package struct RequestFlags: OptionSet, Sendable {
     package let rawValue: UInt32
 
@@ -18,16 +18,16 @@ package struct RequestFlags: OptionSet, Sendable {
     /// The empty set. It is cheaper than the literal `[]`, which calls an unspecialized initializer at every use.
     package static var none: RequestFlags { RequestFlags(rawValue: 0) }
     /// The owner is unresponsive, so the receiving replica should answer the read from its store, without loading.
-    package static let fallback = RequestFlags(rawValue: 1)
+    package static let fallback = RequestFlags(rawValue: 1 << 0)
     /// The write is a removal.
-    package static let tombstone = RequestFlags(rawValue: 2)
+    package static let tombstone = RequestFlags(rawValue: 1 << 1)
     /// In a `replicate` request, means that the value came from a loader and is subject to the admission policy.
-    package static let fill = RequestFlags(rawValue: 4)
+    package static let fill = RequestFlags(rawValue: 1 << 2)
     /// Marks a request that is part of a slot transfer. A `get` that also has the `fallback` flag returns the key's entry, or the latest
     /// known stamp if there is no entry. A `pull` treats a slot as absent if the receiver stores it only for strict caches.
-    package static let transfer = RequestFlags(rawValue: 8)
+    package static let transfer = RequestFlags(rawValue: 1 << 3)
     /// In a `quorumRead` or `lock` request, asks the receiver to include the value.
-    package static let wantsValue = RequestFlags(rawValue: 16)
+    package static let wantsValue = RequestFlags(rawValue: 1 << 4)
     /// In a `get`, `getMany` or `set` request, means that the caller wants to keep a near-cache entry and receive invalidations for it.
     package static let usesNear = RequestFlags(rawValue: 1 << 16)
     /// Asks for the value only if it fits in the response's frame. The caller fetches a larger value later, from an up-to-date replica.

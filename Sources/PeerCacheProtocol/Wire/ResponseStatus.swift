@@ -10,12 +10,14 @@ package enum ResponseStatus: UInt32, Sendable {
     case noLoader = 4
     /// The owner's loader threw an error, which `message` describes.
     case loadFailed = 5
+    /// The receiver has no capacity for the request, or no room to queue the response.
     case overloaded = 6
     /// The two peers use different key types, value types or codecs for this cache.
     case incompatible = 7
     /// The receiver does not know this kind of request.
     case unsupported = 8
     // Do not reuse 9 and 11, which older versions send.
+    /// The value exceeds the receiver's size limit.
     case valueTooLarge = 10
     /// The `replicate` request had no effect, because the receiver already has a newer entry.
     case superseded = 12
@@ -23,10 +25,12 @@ package enum ResponseStatus: UInt32, Sendable {
     case discarded = 13
     /// The receiver of a `replicate` request does not store the slot.
     case notReplica = 14
+    /// The request's stamp is too far ahead of the receiver's clock.
     case clockSkew = 15
     case shuttingDown = 16
     /// The deadline passed at the receiver.
     case timedOut = 17
+    /// The request's payload is invalid.
     case malformed = 18
     /// The receiver of a `quorumRead` or `quorumStore` request is not voting on the slot yet.
     case abstained = 19

@@ -11,18 +11,23 @@ package final class WireDecoder {
 
     package init() {}
 
-    /// Returns the memory limit for decoding a frame of `count` bytes. The fixed 256 KiB is for frames with many small items. For example,
-    /// a response without a value takes 6 bytes on the wire but about 200 bytes in memory.
+    /// Returns the memory limit for decoding a frame of `count` bytes.
     package static func arenaCap(frameBytes count: Int) -> Int {
-        min(256 * 1024 + 16 * count, 4 * 1024 * 1024)
+        // The allowance is for frames with many small items. For example, a response without a value takes 6 bytes on the wire but about
+        // 200 bytes in memory.
+        let allowance = 256 * 1024
+        let expansionMax = 16
+        let ceiling = 4 * 1024 * 1024
+        return min(allowance + expansionMax * count, ceiling)
     }
 
     package var arenaBytesAllocated: Int { arena.allocatedBytes }
 
     /// Returns a frame's clock reading without decoding the rest, or `nil` if the frame does not begin with one.
     package static func clock(of frame: UnsafeRawBufferPointer) -> UInt64? {
-        guard frame.count >= 9, frame[0] == 0x09 else { return nil }
-        return UInt64(littleEndian: frame.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
+        let fieldBytes = WireEncoder.tagBytes + MemoryLayout<UInt64>.size
+        guard frame.count >= fieldBytes, frame[0] == WireEncoder.clockTag else { return nil }
+        return UInt64(littleEndian: frame.loadUnaligned(fromByteOffset: WireEncoder.tagBytes, as: UInt64.self))
     }
 
     /// Checks a frame's structure, and then calls `body` for each of its messages. A message's pointers are valid only during that call.
@@ -34,13 +39,7 @@ package final class WireDecoder {
         arena.reset(cap: Self.arenaCap(frameBytes: frame.count))
         defer { arena.releaseExtraBlocks() }
         guard let message = arena.unpack(frame, peercache__peer_frame__init) else { throw .undecodable }
-        for count in [
-            message.n_requests, message.n_responses, message.n_chunks, message.n_gossip, message.n_cancels, message.n_invalidations,
-            message.n_chunks_acknowledged,
-        ]
-        where count > WireLimits.itemsMax {
-            throw .tooManyItems
-        }
+        guard Self.itemCountMax(in: message) <= WireLimits.itemsMax else { throw .tooManyItems }
 
         if let hello = message.hello {
             body(.hello(try Self.hello(hello.pointee)))
@@ -70,8 +69,18 @@ package final class WireDecoder {
         }
         if message.goodbye != 0 {
             // A newer peer may send a reason that this version does not know. Close the connection anyway.
-            body(.goodbye(message.goodbye.checkedDecrement.flatMap(Goodbye.init(rawValue:)) ?? .idle))
+            body(.goodbye(Goodbye(optionalField: message.goodbye) ?? .idle))
         }
+    }
+
+    // MARK: Messages
+
+    /// Returns the length of the frame's longest repeated field.
+    private static func itemCountMax(in frame: Peercache__PeerFrame) -> Int {
+        let calls = max(frame.n_requests, frame.n_responses, frame.n_cancels)
+        let chunks = max(frame.n_chunks, frame.n_chunks_acknowledged)
+        let notices = max(frame.n_gossip, frame.n_invalidations)
+        return max(calls, chunks, notices)
     }
 
     private static func hello(_ message: Peercache__Hello) throws(WireError) -> WireHello {
@@ -99,8 +108,7 @@ package final class WireDecoder {
         request.ttlMilliseconds = ttl(message.ttl_ms)
         request.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
         request.flags = RequestFlags(rawValue: message.flags).intersection(.all)
-        guard message.chunked <= UInt64(WireLimits.valueBytesCeiling) else { throw .frameTooLong }
-        request.chunkedBytes = message.chunked
+        request.chunkedBytes = try chunkedBytes(message.chunked)
         request.lease = message.lease
         // Commit 2917800d repeats the lease in `placement`, in both requests and responses.
         request.placement = request.lease == 0 ? message.placement : 0
@@ -119,9 +127,9 @@ package final class WireDecoder {
         response.value = UnsafeRawBufferPointer(message.value)
         response.ttlMilliseconds = ttl(message.ttl_ms)
         response.stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
-        guard message.chunked <= UInt64(WireLimits.valueBytesCeiling) else { throw .frameTooLong }
-        response.chunkedBytes = message.chunked
-        response.message = UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(message.message).prefix(WireLimits.messageBytesMax))
+        response.chunkedBytes = try chunkedBytes(message.chunked)
+        let truncatedText = UnsafeRawBufferPointer(message.message).prefix(WireLimits.messageBytesMax)
+        response.message = UnsafeRawBufferPointer(rebasing: truncatedText)
         response.lease = message.lease
         response.placement = response.lease == 0 ? message.placement : 0
         response.nearNumber = message.near_number
@@ -135,7 +143,15 @@ package final class WireDecoder {
 
     private static func invalidation(_ message: Peercache__Invalidation) -> WireInvalidation {
         let stamp = Stamp(clock: message.stamp_clock, origin: message.stamp_origin)
-        return WireInvalidation(message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp), number: message.number)
+        let subject: WireInvalidation.Subject = message.everything != 0 ? .everything : .key(hash: message.hash, below: stamp)
+        return WireInvalidation(subject, number: message.number)
+    }
+
+    // MARK: Fields
+
+    private static func chunkedBytes(_ count: UInt64) throws(WireError) -> UInt64 {
+        guard count <= UInt64(WireLimits.valueBytesCeiling) else { throw .frameTooLong }
+        return count
     }
 
     static func key(_ data: ProtobufCBinaryData) throws(WireError) -> UnsafeRawBufferPointer {
@@ -154,13 +170,14 @@ package final class WireDecoder {
         return UnsafeRawBufferPointer(data)
     }
 
+    /// Decodes a time to live that ``WireEncoder/encoded(_:)`` has encoded.
     static func ttl(_ encoded: UInt64) -> UInt64? {
         encoded == 0 ? nil : encoded - 1
     }
 
     /// Returns the elements of a repeated message field. protobuf-c never leaves a null pointer among them.
     static func elements<Struct>(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Struct>?>?,
+        _ pointers: RepeatedMessages<Struct>,
         _ count: Int
     ) -> some Collection<Struct> {
         UnsafeBufferPointer(start: pointers, count: count).lazy.map { $0!.pointee }

@@ -10,17 +10,47 @@ package import PeerCacheMembership
 package enum WireEncoder {
     package typealias Append = (_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) -> Void
 
+    /// The numbers of `PeerFrame`'s fields in `peer.proto`.
+    enum FrameField: UInt8 {
+        case clock = 1
+        case requests = 2
+        case responses = 3
+        case chunks = 4
+        case gossip = 5
+        case hello = 6
+        case goodbye = 7
+        case cancels = 8
+        case invalidations = 9
+        case chunksAcknowledged = 10
+    }
+
+    /// The ways in which protobuf encodes a field.
+    private enum WireType: UInt8 {
+        case varint = 0
+        case fixed64 = 1
+        case lengthDelimited = 2
+    }
+
     /// The size of the header: 4 bytes for the big-endian length, and 9 for the clock field's tag and value.
     package static let headerBytes = 13
+    /// The size of a field's tag. One byte is enough for field numbers up to 15.
+    static let tagBytes = 1
+    /// The first byte of every frame's payload.
+    static var clockTag: UInt8 { tag(FrameField.clock.rawValue, .fixed64) }
+    /// Each byte of a varint has seven bits of the number. Its highest bit says whether another byte follows.
+    private static let varintBitsPerByte = 7
+    private static let varintContinuation: UInt8 = 0x80
 
     /// Writes the header of a finished frame.
     /// - Parameters:
     ///   - header: The start of the frame, with room for ``headerBytes`` bytes.
     ///   - frameBytes: The size of the whole frame, including the header.
     package static func writeHeader(into header: UnsafeMutableRawPointer, frameBytes: Int, hlc: UInt64) {
-        header.storeBytes(of: UInt32(truncatingIfNeeded: frameBytes - 4).bigEndian, as: UInt32.self)
-        header.storeBytes(of: 0x09, toByteOffset: 4, as: UInt8.self)  // Field 1, with wire type fixed64.
-        header.storeBytes(of: hlc.littleEndian, toByteOffset: 5, as: UInt64.self)
+        let payload = header + WireLimits.frameLengthBytes
+        let payloadBytes = UInt32(truncatingIfNeeded: frameBytes - WireLimits.frameLengthBytes)
+        header.storeBytes(of: payloadBytes.bigEndian, as: UInt32.self)
+        payload.storeBytes(of: clockTag, as: UInt8.self)
+        payload.storeBytes(of: hlc.littleEndian, toByteOffset: tagBytes, as: UInt64.self)
     }
 
     package static func request(_ request: WireRequest, append: Append) {
@@ -44,7 +74,7 @@ package enum WireEncoder {
         message.expected_clock = request.expectedStamp.clock
         message.expected_origin = request.expectedStamp.origin
         message.tags = .init(request.tags)
-        pack(&message, field: 2, append)
+        pack(&message, as: .requests, append)
     }
 
     package static func response(_ response: WireResponse, append: Append) {
@@ -65,7 +95,7 @@ package enum WireEncoder {
         message.miss = response.miss?.rawValue ?? 0
         message.expired = response.isExpired ? 1 : 0
         message.tags = .init(response.tags)
-        pack(&message, field: 3, append)
+        pack(&message, as: .responses, append)
     }
 
     package static func chunk(id: UInt64, isResponse: Bool, bytes: UnsafeRawBufferPointer, append: Append) {
@@ -73,7 +103,7 @@ package enum WireEncoder {
         message.id = id
         message.response = isResponse ? 1 : 0
         message.bytes = .init(bytes)
-        pack(&message, field: 4, append)
+        pack(&message, as: .chunks, append)
     }
 
     package static func hello(_ hello: WireHello, append: Append) {
@@ -85,23 +115,24 @@ package enum WireEncoder {
         message.clock_weight = UInt32(clamping: hello.clockWeight + 1)
         message.development_scope = hello.developmentScope ?? 0
         BumpArena.withTemporary { arena in
-            let member = Peercache__Member(MemberUpdate(Member(hello.record, status: .alive), withRecord: true), in: arena)
-            (_, message.member) = arena.repeated([member])
-            pack(&message, field: 6, append)
+            let update = MemberUpdate(Member(hello.record, status: .alive), withRecord: true)
+            let member = Peercache__Member(update, in: arena)
+            message.member = arena.repeated([member]).start
+            pack(&message, as: .hello, append)
         }
     }
 
     package static func goodbye(_ goodbye: Goodbye, append: Append) {
-        varint(field: 7, UInt64(goodbye.rawValue) + 1, append)
+        pack(varint: UInt64(goodbye.optionalField), as: .goodbye, append)
     }
 
     package static func cancel(id: UInt64, append: Append) {
-        varint(field: 8, id, append)
+        pack(varint: id, as: .cancels, append)
     }
 
     /// Acknowledges received chunks. Multiple acknowledgements in one frame are added up.
     package static func acknowledge(chunks: Int, append: Append) {
-        varint(field: 10, UInt64(UInt32(clamping: chunks)), append)
+        pack(varint: UInt64(UInt32(clamping: chunks)), as: .chunksAcknowledged, append)
     }
 
     package static func invalidation(_ invalidation: WireInvalidation, append: Append) {
@@ -115,7 +146,7 @@ package enum WireEncoder {
             message.stamp_clock = stamp.clock
             message.stamp_origin = stamp.origin
         }
-        pack(&message, field: 9, append)
+        pack(&message, as: .invalidations, append)
     }
 
     /// Encodes a time to live. "No expiry" is the common case, so it is encoded as zero, which takes no bytes on the wire.
@@ -125,14 +156,19 @@ package enum WireEncoder {
     }
 
     /// Appends a submessage, with its tag and length, as the given field of the frame.
-    static func pack<Message>(_ message: UnsafePointer<Message>, field: UInt8, _ append: Append) {
+    static func pack<Message>(_ message: UnsafePointer<Message>, as field: FrameField, _ append: Append) {
+        pack(message, fieldNumber: field.rawValue, append)
+    }
+
+    /// Appends a submessage, with its tag and length, as a field of any enclosing message.
+    static func pack<Message>(_ message: UnsafePointer<Message>, fieldNumber: UInt8, _ append: Append) {
         let message = base(of: message)
-        let count = protobuf_c_message_get_packed_size(message)
-        let lengthBytes = varintBytes(UInt64(count))
-        append(1 + lengthBytes + count) { destination in
-            destination.storeBytes(of: field << 3 | 2, as: UInt8.self)
-            writeVarint(UInt64(count), into: destination + 1)
-            protobuf_c_message_pack(message, (destination + 1 + lengthBytes).assumingMemoryBound(to: UInt8.self))
+        let messageBytes = protobuf_c_message_get_packed_size(message)
+        let prefixBytes = tagBytes + varintBytes(UInt64(messageBytes))
+        append(prefixBytes + messageBytes) { destination in
+            destination.storeBytes(of: tag(fieldNumber, .lengthDelimited), as: UInt8.self)
+            writeVarint(UInt64(messageBytes), into: destination + tagBytes)
+            protobuf_c_message_pack(message, (destination + prefixBytes).assumingMemoryBound(to: UInt8.self))
         }
     }
 
@@ -141,23 +177,29 @@ package enum WireEncoder {
         UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
     }
 
-    private static func varint(field: UInt8, _ value: UInt64, _ append: Append) {
-        append(1 + varintBytes(value)) { destination in
-            destination.storeBytes(of: field << 3, as: UInt8.self)
-            writeVarint(value, into: destination + 1)
+    private static func pack(varint value: UInt64, as field: FrameField, _ append: Append) {
+        append(tagBytes + varintBytes(value)) { destination in
+            destination.storeBytes(of: tag(field.rawValue, .varint), as: UInt8.self)
+            writeVarint(value, into: destination + tagBytes)
         }
     }
 
+    private static func tag(_ fieldNumber: UInt8, _ type: WireType) -> UInt8 {
+        let typeBits: UInt8 = 3
+        return (fieldNumber << typeBits) | type.rawValue
+    }
+
     private static func varintBytes(_ value: UInt64) -> Int {
-        value == 0 ? 1 : (70 - value.leadingZeroBitCount) / 7
+        let significantBits = max(1, UInt64.bitWidth - value.leadingZeroBitCount)
+        return (significantBits + varintBitsPerByte - 1) / varintBitsPerByte
     }
 
     private static func writeVarint(_ value: UInt64, into destination: UnsafeMutableRawPointer) {
         var value = value
         var offset = 0
-        while value >= 0x80 {
-            destination.storeBytes(of: UInt8(truncatingIfNeeded: value) | 0x80, toByteOffset: offset, as: UInt8.self)
-            value >>= 7
+        while value >= UInt64(varintContinuation) {
+            destination.storeBytes(of: UInt8(truncatingIfNeeded: value) | varintContinuation, toByteOffset: offset, as: UInt8.self)
+            value >>= varintBitsPerByte
             offset += 1
         }
         destination.storeBytes(of: UInt8(truncatingIfNeeded: value), toByteOffset: offset, as: UInt8.self)

@@ -28,7 +28,9 @@ extension EntryInfo {
         guard let expiry else { return nil }
         let ticks = UInt64(Swift.max(0, Tick(milliseconds: stamp.milliseconds).distance(to: expiry)))
         let milliseconds = ticks * Tick.milliseconds
-        return milliseconds - Swift.min(milliseconds, stamp.milliseconds % Tick.milliseconds)
+        // The ticks count from the start of the stamp's tick, but the time to live counts from the stamp itself.
+        let offsetInTick = stamp.milliseconds % Tick.milliseconds
+        return milliseconds - Swift.min(milliseconds, offsetInTick)
     }
 }
 

@@ -3,142 +3,138 @@ internal import CPeerCacheWire
 internal import PeerCacheCore
 package import PeerCacheMembership
 
+// Encodes and decodes gossip. All kinds share one protobuf message, and `peer.proto` says which fields each kind uses.
+
+/// The values of `Gossip.kind`. They can be added but never changed. Do not reuse 1, which older versions send.
+private enum GossipKind: UInt32 {
+    case sync = 2
+    case ping = 3
+    case ack = 4
+    case nack = 5
+    case relay = 6
+    case updates = 7
+    case accusation = 8
+    case digest = 9
+    case ranges = 10
+    case summary = 11
+    case fetch = 12
+    case unreachable = 13
+}
+
 extension WireEncoder {
-    /// Appends one gossip message as field 5 of the frame.
+    /// Appends one gossip message to the frame.
     package static func gossip(_ gossip: GossipMessage, append: Append) {
         var message = empty(peercache__gossip__init)
+        message.kind = GossipKind(gossip).rawValue
         switch gossip {
-        case .ping(let sequence, let placement, let updates):
-            pack(&message, 3, sequence, placement, updates, append)
-        case .ack(let sequence, let placement, let updates):
-            pack(&message, 4, sequence, placement, updates, append)
+        case .ping(let sequence, let placement, let updates), .ack(let sequence, let placement, let updates):
+            message.sequence = sequence
+            message.digest = placement
+            pack(&message, updates: updates, append)
         case .nack(let sequence, let updates):
-            pack(&message, 5, sequence, 0, updates, append)
+            message.sequence = sequence
+            pack(&message, updates: updates, append)
         case .relay(let sequence, let target, let updates):
-            message.id_high = target.high
-            message.id_low = target.low
-            pack(&message, 6, sequence, 0, updates, append)
+            message.sequence = sequence
+            message.peer = target
+            pack(&message, updates: updates, append)
         case .updates(let placement, let updates):
-            pack(&message, 7, 0, placement, updates, append)
+            message.digest = placement
+            pack(&message, updates: updates, append)
         case .accusation(let accusation):
-            message.kind = 8
-            message.id_high = accusation.subject.high
-            message.id_low = accusation.subject.low
+            message.peer = accusation.subject
             message.incarnation = accusation.incarnation
-            message.step = UInt32(accusation.step.rawValue) + 1
-            pack(&message, field: 5, append)
+            message.step = accusation.step.optionalField
+            pack(&message, as: .gossip, append)
         case .digest(let digest):
-            message.kind = 9
             message.digest = digest.low
             message.cutoff = digest.cutoff
             pack(&message, words: [digest.high], append)
         case .ranges(let cutoff, let sums):
-            message.kind = 10
             message.cutoff = cutoff
             pack(&message, words: sums, append)
         case .summary(let summary):
-            pack(&message, summary, append)
+            message.cutoff = summary.cutoff
+            message.is_complete = summary.isComplete ? 1 : 0
+            message.peer = summary.from
+            let ids = [summary.through] + summary.entries.map(\.id)
+            pack(&message, words: ids.flatMap(\.words), states: summary.entries.map(\.wireState), append)
         case .fetch(let ids):
-            message.kind = 12
-            pack(&message, words: ids.flatMap { [$0.high, $0.low] }, append)
+            pack(&message, words: ids.flatMap(\.words), append)
         case .sync(let members):
-            message.kind = 2
-            pack(&message, members: members.map { MemberUpdate($0, withRecord: true) }, append)
+            pack(&message, updates: members.map { MemberUpdate($0, withRecord: true) }, append)
         case .unreachable(let address):
-            message.kind = 13
             message.port = UInt32(address.port)
             var host = address.host
             host.withUTF8 { bytes in
                 message.host = .init(UnsafeRawBufferPointer(bytes))
-                pack(&message, field: 5, append)
+                pack(&message, as: .gossip, append)
             }
         }
     }
 
-    private static func pack(
-        _ message: inout Peercache__Gossip,
-        _ kind: UInt32,
-        _ sequence: UInt64,
-        _ placement: UInt64,
-        _ updates: [MemberUpdate],
-        _ append: Append
-    ) {
-        message.kind = kind
-        message.sequence = sequence
-        message.digest = placement
+    private static func pack(_ message: inout Peercache__Gossip, updates: [MemberUpdate], _ append: Append) {
+        // Most probes carry no updates, so they need no arena.
         if updates.isEmpty {
-            return pack(&message, field: 5, append)
+            pack(&message, as: .gossip, append)
+            return
         }
-        pack(&message, members: updates, append)
-    }
-
-    private static func pack(_ message: inout Peercache__Gossip, _ summary: TableSummary, _ append: Append) {
-        message.kind = 11
-        message.cutoff = summary.cutoff
-        message.is_complete = summary.isComplete ? 1 : 0
-        message.id_high = summary.from.high
-        message.id_low = summary.from.low
-        let words = ([summary.through] + summary.entries.map(\.id)).flatMap { [$0.high, $0.low] }
-        let states = summary.entries.map { UInt64($0.incarnation) << 3 | UInt64($0.status.rawValue) }
-        pack(&message, words: words, states: states, append)
-    }
-
-    private static func pack(
-        _ message: inout Peercache__Gossip,
-        members: [MemberUpdate] = [],
-        words: [UInt64] = [],
-        states: [UInt64] = [],
-        _ append: Append
-    ) {
         BumpArena.withTemporary { arena in
-            (message.n_members, message.members) = arena.messages(members.map { Peercache__Member($0, in: arena) })
+            let members = updates.map { Peercache__Member($0, in: arena) }
+            (message.n_members, message.members) = arena.messages(members)
+            pack(&message, as: .gossip, append)
+        }
+    }
+
+    private static func pack(_ message: inout Peercache__Gossip, words: [UInt64], states: [UInt64] = [], _ append: Append) {
+        BumpArena.withTemporary { arena in
             (message.n_words, message.words) = arena.repeated(words)
             (message.n_states, message.states) = arena.repeated(states)
-            pack(&message, field: 5, append)
+            pack(&message, as: .gossip, append)
         }
     }
 }
 
 extension WireDecoder {
+    /// A summary has the most words. It has one ID for each member, and one for the end of its range.
+    private static let wordsMax = PeerID.wordCount * (WireLimits.membersMax + 1)
+
     /// Decodes a gossip message. Returns `nil` if a newer peer has sent a kind of message that this version does not know.
     static func gossip(_ message: Peercache__Gossip) throws(WireError) -> GossipMessage? {
-        let id = PeerID(high: message.id_high, low: message.id_low)
-        guard message.n_members <= WireLimits.membersMax, message.n_words <= 2 * WireLimits.membersMax + 2 else { throw .tooManyItems }
+        guard message.n_members <= WireLimits.membersMax, message.n_words <= wordsMax else { throw .tooManyItems }
+        guard let kind = GossipKind(rawValue: message.kind) else { return nil }
+
         let words = UnsafeBufferPointer(start: message.words, count: message.n_words)
-        switch message.kind {
-        case 2:
+        switch kind {
+        case .sync:
             return .sync(try elements(message.members, message.n_members).map { raw throws(WireError) in try Member(raw) })
-        case 3:
+        case .ping:
             return .ping(sequence: message.sequence, placement: message.digest, updates: try updates(message))
-        case 4:
+        case .ack:
             return .ack(sequence: message.sequence, placement: message.digest, updates: try updates(message))
-        case 5:
+        case .nack:
             return .nack(sequence: message.sequence, updates: try updates(message))
-        case 6:
-            return .relay(sequence: message.sequence, target: id, updates: try updates(message))
-        case 7:
+        case .relay:
+            return .relay(sequence: message.sequence, target: message.peer, updates: try updates(message))
+        case .updates:
             return .updates(placement: message.digest, try updates(message))
-        case 8:
+        case .accusation:
             // Ignore the message if a newer peer has sent a step that this version does not know.
-            guard let step = message.step.checkedDecrement.flatMap(Accusation.Step.init(rawValue:)) else { return nil }
-            guard id != .none, message.incarnation > 0 else { throw .badMember }
-            return .accusation(Accusation(step, id, incarnation: message.incarnation))
-        case 9:
+            guard let step = Accusation.Step(optionalField: message.step) else { return nil }
+            guard message.peer != .none, message.incarnation > 0 else { throw .badMember }
+            return .accusation(Accusation(step, message.peer, incarnation: message.incarnation))
+        case .digest:
             guard let high = words.first else { throw .badMember }
             return .digest(TableDigest(low: message.digest, high: high, cutoff: message.cutoff))
-        case 10:
+        case .ranges:
             return .ranges(cutoff: message.cutoff, sums: Array(words))
-        case 11:
-            return .summary(try summary(message, words))
-        case 12:
-            return .fetch(try ids(words[...]))
-        case 13:
-            guard let port = UInt16(exactly: message.port), message.host.len <= 255,
-                let host = String(validating: UnsafeRawBufferPointer(message.host), as: UTF8.self)
-            else { throw .badMember }
-            return .unreachable(PeerAddress(host: host, port: port))
-        default:
-            return nil
+        case .summary:
+            return .summary(try summary(message, words: words))
+        case .fetch:
+            guard words.count.isMultiple(of: PeerID.wordCount) else { throw .badMember }
+            return .fetch(PeerID.list(from: words[...]))
+        case .unreachable:
+            return .unreachable(try PeerAddress(host: message.host, port: message.port))
         }
     }
 
@@ -146,25 +142,79 @@ extension WireDecoder {
         try elements(message.members, message.n_members).map { raw throws(WireError) in try MemberUpdate(raw) }
     }
 
-    private static func ids(_ words: Slice<UnsafeBufferPointer<UInt64>>) throws(WireError) -> [PeerID] {
-        guard words.count.isMultiple(of: 2) else { throw .badMember }
-        return stride(from: words.startIndex, to: words.endIndex, by: 2).map { PeerID(high: words[$0], low: words[$0 + 1]) }
-    }
-
-    private static func summary(_ message: Peercache__Gossip, _ words: UnsafeBufferPointer<UInt64>) throws(WireError) -> TableSummary {
-        guard words.count >= 2, words.count - 2 == 2 * message.n_states else { throw .badMember }
-        let ids = try ids(words.dropFirst(2))
+    /// Decodes a summary. Its words are the last ID of the range, followed by one ID for each state, in ascending order.
+    private static func summary(_ message: Peercache__Gossip, words: UnsafeBufferPointer<UInt64>) throws(WireError) -> TableSummary {
+        guard words.count == PeerID.wordCount * (message.n_states + 1) else { throw .badMember }
+        let through = PeerID(high: words[0], low: words[1])
+        let ids = PeerID.list(from: words.dropFirst(PeerID.wordCount))
         let states = UnsafeBufferPointer(start: message.states, count: message.n_states)
+
         var entries: [TableSummary.Entry] = []
         entries.reserveCapacity(ids.count)
         for (id, state) in zip(ids, states) {
-            guard let incarnation = UInt32(exactly: state >> 3), incarnation > 0, id != .none,
-                let status = MemberStatus(rawValue: UInt8(truncatingIfNeeded: state & 7)), entries.last.map({ $0.id < id }) ?? true
-            else { throw .badMember }
-            entries.append(TableSummary.Entry(id: id, incarnation: incarnation, status: status))
+            if let previous = entries.last, previous.id >= id {
+                throw .badMember
+            }
+            entries.append(try TableSummary.Entry(id: id, wireState: state))
         }
-        let from = PeerID(high: message.id_high, low: message.id_low)
-        let through = PeerID(high: words[0], low: words[1])
-        return TableSummary(from: from, through: through, entries: entries, isComplete: message.is_complete != 0, cutoff: message.cutoff)
+        let isComplete = message.is_complete != 0
+        return TableSummary(from: message.peer, through: through, entries: entries, isComplete: isComplete, cutoff: message.cutoff)
     }
+}
+
+extension GossipKind {
+    init(_ message: GossipMessage) {
+        self =
+            switch message {
+            case .sync:
+                .sync
+            case .ping:
+                .ping
+            case .ack:
+                .ack
+            case .nack:
+                .nack
+            case .relay:
+                .relay
+            case .updates:
+                .updates
+            case .accusation:
+                .accusation
+            case .digest:
+                .digest
+            case .ranges:
+                .ranges
+            case .summary:
+                .summary
+            case .fetch:
+                .fetch
+            case .unreachable:
+                .unreachable
+            }
+    }
+}
+
+extension Peercache__Gossip {
+    /// The target of a relay, the subject of an accusation, or the first ID of a summary's range.
+    fileprivate var peer: PeerID {
+        get { PeerID(high: id_high, low: id_low) }
+        set {
+            id_high = newValue.high
+            id_low = newValue.low
+        }
+    }
+}
+
+extension TableSummary.Entry {
+    /// A state has the member's status in its lowest bits, and the incarnation above them.
+    private static let statusBits: UInt64 = 3
+    private static let statusMask: UInt64 = (1 << statusBits) - 1
+
+    fileprivate init(id: PeerID, wireState state: UInt64) throws(WireError) {
+        guard id != .none, let incarnation = UInt32(exactly: state >> Self.statusBits), incarnation > 0 else { throw .badMember }
+        guard let status = MemberStatus(rawValue: UInt8(state & Self.statusMask)) else { throw .badMember }
+        self.init(id: id, incarnation: incarnation, status: status)
+    }
+
+    fileprivate var wireState: UInt64 { (UInt64(incarnation) << Self.statusBits) | UInt64(status.rawValue) }
 }

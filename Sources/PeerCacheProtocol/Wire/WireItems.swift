@@ -40,6 +40,36 @@ package struct WireItems: Sequence, IteratorProtocol {
         case valueWithTags = 4
     }
 
+    /// The three numbers at the start of an item. They are read and written as one word.
+    private struct Header {
+        private static let kindShift = 16
+        private static let valueBytesShift = 32
+
+        let index: Int
+        var kind: Kind
+        let valueBytes: Int
+
+        init(index: Int, kind: Kind, valueBytes: Int = 0) {
+            self.index = index
+            self.kind = kind
+            self.valueBytes = valueBytes
+        }
+
+        init?(packed: UInt64) {
+            guard let kind = Kind(rawValue: UInt16(truncatingIfNeeded: packed >> Self.kindShift)) else { return nil }
+            self.kind = kind
+            index = Int(UInt16(truncatingIfNeeded: packed))
+            valueBytes = Int(packed >> Self.valueBytesShift)
+        }
+
+        var packed: UInt64 {
+            let indexBits = UInt64(UInt16(truncatingIfNeeded: index))
+            let kindBits = UInt64(kind.rawValue) << Self.kindShift
+            let lengthBits = UInt64(UInt32(truncatingIfNeeded: valueBytes)) << Self.valueBytesShift
+            return indexBits | kindBits | lengthBits
+        }
+    }
+
     private let bytes: UnsafeRawBufferPointer
     private var position = 0
 
@@ -48,46 +78,62 @@ package struct WireItems: Sequence, IteratorProtocol {
         self.bytes = bytes
     }
 
+    // MARK: Reading
+
+    private var remainingBytes: Int { bytes.count - position }
+
     package mutating func next() -> WireItem? {
-        guard let head: UInt64 = number(), let kind = Kind(rawValue: UInt16(truncatingIfNeeded: head >> 16)) else { return nil }
-        let index = Int(head & 0xFFFF)
-        let count = Int(head >> 32)
-        if kind == .absent || kind == .unloaded {
-            return WireItem(index: index, value: nil, metadata: nil, isUnloaded: kind == .unloaded)
-        }
+        guard let header = read(UInt64.self).flatMap(Header.init(packed:)) else { return nil }
+
         var metadata: WireItem.NearCacheMetadata?
-        if kind == .valueWithMetadata || kind == .valueWithTags {
-            guard let ttl: UInt64 = number(), let clock: UInt64 = number(), let origin: UInt32 = number() else { return nil }
-            metadata = .init(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
+        switch header.kind {
+        case .absent:
+            return WireItem(index: header.index, value: nil, metadata: nil)
+        case .unloaded:
+            return WireItem(index: header.index, value: nil, metadata: nil, isUnloaded: true)
+        case .value:
+            break
+        case .valueWithMetadata, .valueWithTags:
+            metadata = readMetadata(of: header.kind)
+            guard metadata != nil else { return nil }
         }
-        if kind == .valueWithTags {
-            guard let length: UInt16 = number(), Int(length) <= bytes.count - position,
-                let tags = ValueTags(UnsafeRawBufferPointer(rebasing: bytes[position..<position + Int(length)]))
-            else { return nil }
-            position += Int(length)
-            metadata?.tags = tags
-        }
-        guard count <= bytes.count - position else { return nil }
-        defer { position += count }
-        return WireItem(index: index, value: position..<position + count, metadata: metadata)
+
+        guard header.valueBytes <= remainingBytes else { return nil }
+        let value = position..<(position + header.valueBytes)
+        position = value.upperBound
+        return WireItem(index: header.index, value: value, metadata: metadata)
     }
 
-    private mutating func number<Number: FixedWidthInteger>() -> Number? {
+    private mutating func readMetadata(of kind: Kind) -> WireItem.NearCacheMetadata? {
+        guard let ttl = read(UInt64.self), let clock = read(UInt64.self), let origin = read(UInt32.self) else { return nil }
+        var metadata = WireItem.NearCacheMetadata(stamp: Stamp(clock: clock, origin: origin), ttlMilliseconds: WireDecoder.ttl(ttl))
+        guard kind == .valueWithTags else { return metadata }
+
+        guard let length = read(UInt16.self), Int(length) <= remainingBytes else { return nil }
+        let end = position + Int(length)
+        guard let tags = ValueTags(UnsafeRawBufferPointer(rebasing: bytes[position..<end])) else { return nil }
+        position = end
+        metadata.tags = tags
+        return metadata
+    }
+
+    private mutating func read<Number: FixedWidthInteger>(_: Number.Type) -> Number? {
         let size = MemoryLayout<Number>.size
-        guard bytes.count - position >= size else { return nil }
-        defer { position += size }
-        return Number(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: Number.self))
+        guard remainingBytes >= size else { return nil }
+        let number = Number(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: Number.self))
+        position += size
+        return number
     }
 
     // MARK: Writing
 
     package static func append(absent index: Int, to bytes: inout [UInt8]) {
-        bytes.append(littleEndian: head(index, .absent, 0))
+        bytes.append(littleEndian: Header(index: index, kind: .absent).packed)
     }
 
     /// Appends the item for a miss in a cache that has no loader.
     package static func append(unloaded index: Int, to bytes: inout [UInt8]) {
-        bytes.append(littleEndian: head(index, .unloaded, 0))
+        bytes.append(littleEndian: Header(index: index, kind: .unloaded).packed)
     }
 
     package static func append(
@@ -96,22 +142,21 @@ package struct WireItems: Sequence, IteratorProtocol {
         _ metadata: WireItem.NearCacheMetadata?,
         to bytes: inout [UInt8]
     ) {
-        bytes.append(
-            littleEndian: head(index, metadata.map { $0.tags.isEmpty ? .valueWithMetadata : .valueWithTags } ?? .value, value.count)
-        )
+        var header = Header(index: index, kind: .value, valueBytes: value.count)
+        if let metadata {
+            header.kind = metadata.tags.isEmpty ? .valueWithMetadata : .valueWithTags
+        }
+        bytes.append(littleEndian: header.packed)
+
         if let metadata {
             bytes.append(littleEndian: WireEncoder.encoded(metadata.ttlMilliseconds))
             bytes.append(littleEndian: metadata.stamp.clock)
             bytes.append(littleEndian: metadata.stamp.origin)
-            if !metadata.tags.isEmpty {
+            if header.kind == .valueWithTags {
                 bytes.append(littleEndian: UInt16(truncatingIfNeeded: metadata.tags.bytes.count))
                 bytes += metadata.tags.bytes
             }
         }
         bytes.append(contentsOf: value)
-    }
-
-    private static func head(_ index: Int, _ kind: Kind, _ count: Int) -> UInt64 {
-        UInt64(UInt16(truncatingIfNeeded: index)) | UInt64(kind.rawValue) << 16 | UInt64(UInt32(truncatingIfNeeded: count)) << 32
     }
 }

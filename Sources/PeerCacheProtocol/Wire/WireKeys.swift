@@ -12,7 +12,9 @@ package struct WireKeys: Sequence {
         var position = 0
         var count = 0
         while position < bytes.count {
-            guard count < countMax, Self.readKey(bytes, at: &position) != nil else { return nil }
+            guard count < countMax else { return nil }
+            let key = Self.readKey(bytes, at: &position)
+            guard key != nil else { return nil }
             count += 1
         }
         self.count = count
@@ -21,7 +23,7 @@ package struct WireKeys: Sequence {
     /// Appends a key of at most ``WireLimits/keyBytesMax`` bytes to an encoded list.
     package static func append(_ key: UnsafeRawBufferPointer, to bytes: inout [UInt8]) {
         bytes.append(UInt8(truncatingIfNeeded: key.count))
-        bytes.append(UInt8(truncatingIfNeeded: key.count >> 8))
+        bytes.append(UInt8(truncatingIfNeeded: key.count >> UInt8.bitWidth))
         bytes.append(contentsOf: key)
     }
 
@@ -38,9 +40,10 @@ package struct WireKeys: Sequence {
         }
     }
 
+    /// Returns the key at `position` and advances past it. Returns `nil` if the key is truncated or too long.
     static func readKey(_ bytes: UnsafeRawBufferPointer, at position: inout Int) -> UnsafeRawBufferPointer? {
         guard bytes.count - position >= lengthBytes else { return nil }
-        let count = Int(bytes[position]) | Int(bytes[position + 1]) << 8
+        let count = Int(UInt16(littleEndian: bytes.loadUnaligned(fromByteOffset: position, as: UInt16.self)))
         let start = position + lengthBytes
         guard count <= WireLimits.keyBytesMax, count <= bytes.count - start else { return nil }
         position = start + count

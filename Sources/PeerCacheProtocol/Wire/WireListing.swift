@@ -54,7 +54,12 @@ extension ByteStore {
             WireKeys.append(key, to: &keys)
             return keys.count
         }
-        let listed = first / BucketIndex.perSlot..<(next + BucketIndex.perSlot - 1) / BucketIndex.perSlot
-        return WireListing(next: next, slots: SlotSet(incomplete.slots.filter { listed.contains($0.index) }), keys: keys)
+
+        // A slot counts as listed if any of its buckets is.
+        let firstSlot = first / BucketIndex.perSlot
+        let endSlot = (next + BucketIndex.perSlot - 1) / BucketIndex.perSlot
+        let listedSlots = firstSlot..<endSlot
+        let incompleteSlots = incomplete.slots.filter { listedSlots.contains($0.index) }
+        return WireListing(next: next, slots: SlotSet(incompleteSlots), keys: keys)
     }
 }

@@ -3,6 +3,16 @@ internal import CPeerCacheWire
 internal import PeerCacheCore
 internal import PeerCacheMembership
 
+/// The limits that a member's record must meet when it is received.
+private enum MemberLimits {
+    /// The maximum length of a DNS name.
+    static let hostBytesMax = 255
+    /// The maximum size of a member's name, zone and region.
+    static let labelBytesMax = 64
+    static let metadataBytesMax = 512
+    static let weightMax: UInt16 = 1000
+}
+
 extension Peercache__Member {
     /// Encodes a membership update, storing its strings in the arena. If the update has no record, the record's fields stay empty.
     init(_ update: MemberUpdate, in arena: BumpArena) {
@@ -12,9 +22,10 @@ extension Peercache__Member {
         incarnation = update.incarnation
         status = UInt32(update.status.rawValue)
         hlc = update.recordTimestamp
-        cause = update.cause.map { UInt32($0.rawValue) + 1 } ?? 0
+        cause = update.cause?.optionalField ?? 0
         since = update.since
         accuser = update.accuser
+
         guard let record = update.record else { return }
         host = arena.data(record.address.host.utf8)
         port = UInt32(record.address.port)
@@ -33,19 +44,21 @@ extension Member {
     /// Decodes a member. This validates ranges, lengths and UTF-8, because protobuf-c does not.
     init(_ message: Peercache__Member) throws(WireError) {
         try self.init(stateOf: message)
-        guard let port = UInt16(exactly: message.port), let weight = UInt16(exactly: message.weight), weight <= 1000,
-            let versionLow = UInt16(exactly: message.version_low), let versionHigh = UInt16(exactly: message.version_high),
-            versionLow <= versionHigh,
-            let host = Self.text(message.host, bytesMax: 255), !host.isEmpty,
-            let name = Self.text(message.name, bytesMax: 64), let zone = Self.text(message.zone, bytesMax: 64),
-            let region = Self.text(message.region, bytesMax: 64), message.metadata.len <= 512
-        else { throw .badMember }
-        record.address = PeerAddress(host: host, port: port)
-        record.name = name
-        record.zone = zone
-        record.region = region
+
+        record.address = try PeerAddress(host: message.host, port: message.port)
+        guard !record.address.host.isEmpty else { throw .badMember }
+        record.name = try String(message.name, bytesMax: MemberLimits.labelBytesMax)
+        record.zone = try String(message.zone, bytesMax: MemberLimits.labelBytesMax)
+        record.region = try String(message.region, bytesMax: MemberLimits.labelBytesMax)
+
+        guard let weight = UInt16(exactly: message.weight), weight <= MemberLimits.weightMax else { throw .badMember }
         record.weight = weight
+
+        guard message.metadata.len <= MemberLimits.metadataBytesMax else { throw .badMember }
         record.metadata = Array(UnsafeRawBufferPointer(message.metadata))
+
+        guard let versionLow = UInt16(exactly: message.version_low) else { throw .badMember }
+        guard let versionHigh = UInt16(exactly: message.version_high), versionLow <= versionHigh else { throw .badMember }
         record.versionLow = versionLow
         record.versionHigh = versionHigh
         record.started = message.started
@@ -54,21 +67,21 @@ extension Member {
     /// Decodes the fields that every update has, and leaves the rest of the record empty.
     fileprivate init(stateOf message: Peercache__Member) throws(WireError) {
         let id = PeerID(high: message.id_high, low: message.id_low)
-        guard id != .none, message.incarnation > 0, let status = UInt8(exactly: message.status).flatMap(MemberStatus.init(rawValue:)) else {
-            throw .badMember
-        }
+        guard id != .none, message.incarnation > 0 else { throw .badMember }
+        guard let rawStatus = UInt8(exactly: message.status), let status = MemberStatus(rawValue: rawStatus) else { throw .badMember }
+
         var record = MemberRecord(id: id, address: PeerAddress(host: "", port: 0))
         record.incarnation = message.incarnation
         record.hlc = message.hlc
-        // A newer peer may send a cause that this version does not know. The member is dead regardless.
-        let cause = status == .dead ? message.cause.checkedDecrement.flatMap(DeathCause.init(rawValue:)) ?? .silent : nil
+
+        var cause: DeathCause?
+        if status == .dead {
+            // A newer peer may send a cause that this version does not know. The member is dead regardless.
+            cause = DeathCause(optionalField: message.cause) ?? .silent
+        }
         self.init(record, status: status, cause: cause, since: message.since)
     }
 
-    private static func text(_ data: ProtobufCBinaryData, bytesMax: Int) -> String? {
-        guard data.len <= bytesMax else { return nil }
-        return String(validating: UnsafeRawBufferPointer(data), as: UTF8.self)
-    }
 }
 
 extension MemberUpdate {
@@ -77,5 +90,31 @@ extension MemberUpdate {
         let hasRecord = message.host.len > 0
         let member = try hasRecord ? Member(message) : Member(stateOf: message)
         self.init(member, accuser: message.accuser, withRecord: hasRecord)
+    }
+}
+
+extension PeerAddress {
+    init(host: ProtobufCBinaryData, port: UInt32) throws(WireError) {
+        guard let port = UInt16(exactly: port) else { throw .badMember }
+        self.init(host: try String(host, bytesMax: MemberLimits.hostBytesMax), port: port)
+    }
+}
+
+extension String {
+    fileprivate init(_ data: ProtobufCBinaryData, bytesMax: Int) throws(WireError) {
+        guard data.len <= bytesMax, let text = String(validating: UnsafeRawBufferPointer(data), as: UTF8.self) else { throw .badMember }
+        self = text
+    }
+}
+
+extension PeerID {
+    /// The number of 64-bit words that an ID takes in a repeated field.
+    static let wordCount = 2
+
+    var words: [UInt64] { [high, low] }
+
+    /// Decodes a list of IDs. The number of words must be a multiple of ``wordCount``.
+    static func list(from words: Slice<UnsafeBufferPointer<UInt64>>) -> [PeerID] {
+        stride(from: words.startIndex, to: words.endIndex, by: wordCount).map { PeerID(high: words[$0], low: words[$0 + 1]) }
     }
 }

@@ -3,6 +3,8 @@ internal import CPeerCacheWire
 package import PeerCacheCore
 internal import PeerCacheStore
 
+// Encodes and decodes the seals that the voters of strict caches exchange, and their responses.
+
 extension PayloadEncoder {
     package static func seal(_ seal: Seal, _ sizes: QuorumSizes) -> [UInt8] {
         packed(peercache__seal__init) { message, arena in
@@ -27,7 +29,7 @@ extension PayloadEncoder {
             message.bootstrapped = arena.data(response.bootstrapped.bytes)
             message.since = response.since
             (message.n_lists, message.lists) = arena.messages(response.lists.map { openList($0, arena) })
-            (message.n_discard_times, message.discard_times) = arena.messages(ownerships(response.discardTimes, arena))
+            (message.n_discard_times, message.discard_times) = arena.messages(slotTimes(response.discardTimes, arena))
             (message.n_clear_watermarks, message.clear_watermarks) = arena.messages(cacheWatermarks(clearWatermarks, arena))
         }
     }
@@ -36,7 +38,7 @@ extension PayloadEncoder {
         var message = empty(peercache__open_list__init)
         message.adopted_at = open.list.adoptedAt
         message.since = open.list.since
-        (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap { [$0.high, $0.low] })
+        (message.n_voters, message.voters) = arena.repeated(open.list.voters.flatMap(\.words))
         (message.n_voted_placements, message.voted_placements) = arena.repeated(open.list.votedPlacements)
         (message.n_closing_placements, message.closing_placements) = arena.repeated(open.list.closingPlacements)
         (message.n_voted_at, message.voted_at) = arena.repeated(open.list.votedAt)
@@ -58,7 +60,8 @@ extension PayloadDecoder {
             let lists = try lists(message.lists, message.n_lists)
             let slots = try slots(message.slots)
             guard slots.count <= Seal.slotsMax else { throw .tooManyItems }
-            return (Seal(placement: placement, slots: slots, lists: lists, since: message.since, isQuery: message.query != 0), sizes)
+            let seal = Seal(placement: placement, slots: slots, lists: lists, since: message.since, isQuery: message.query != 0)
+            return (seal, sizes)
         }
     }
 
@@ -74,34 +77,40 @@ extension PayloadDecoder {
             response.bootstrapped = try slots(message.bootstrapped)
             response.empty = try slots(message.empty)
             response.since = message.since
-            response.discardTimes = try times(message.discard_times, message.n_discard_times)
+            response.discardTimes = try slotTimes(message.discard_times, message.n_discard_times)
             return response
         }
     }
 
     private static func lists(
-        _ pointers: UnsafeMutablePointer<UnsafeMutablePointer<Peercache__OpenList>?>?,
+        _ pointers: RepeatedMessages<Peercache__OpenList>,
         _ count: Int
     ) throws(WireError) -> [OpenList] {
         guard count <= listsMax else { throw .tooManyItems }
-        return try WireDecoder.elements(pointers, count).map { raw throws(WireError) in
-            guard raw.n_voters % 2 == 0, (2...2 * Placement.ranksMax).contains(raw.n_voters), raw.n_slots <= Slot.count,
-                max(raw.n_voted_placements, raw.n_voted_at, raw.n_closing_placements) <= VoterList.placementsMax
-            else { throw .tooManyItems }
-            let voters = stride(from: 0, to: raw.n_voters, by: 2).map { PeerID(high: raw.voters[$0], low: raw.voters[$0 + 1]) }
-            let voted = Array(UnsafeBufferPointer(start: raw.voted_placements, count: raw.n_voted_placements))
-            // A duplicate would be counted twice toward a quorum.
-            guard Set(voters).count == voters.count, Set(voted).count == voted.count else { throw .undecodable }
-            let slots = try all(raw.slots, raw.n_slots) { Slot(index: $0) }
-            let list = VoterList(
-                voters: voters,
-                since: raw.since,
-                adoptedAt: raw.adopted_at,
-                votedPlacements: voted,
-                votedAt: Array(UnsafeBufferPointer(start: raw.voted_at, count: raw.n_voted_at)),
-                closingPlacements: Array(UnsafeBufferPointer(start: raw.closing_placements, count: raw.n_closing_placements))
-            )
-            return OpenList(list: list, slots: slots)
-        }
+        return try WireDecoder.elements(pointers, count).map(openList)
+    }
+
+    private static func openList(_ message: Peercache__OpenList) throws(WireError) -> OpenList {
+        let voterCount = message.n_voters / PeerID.wordCount
+        guard message.n_voters.isMultiple(of: PeerID.wordCount), (1...Placement.ranksMax).contains(voterCount) else { throw .tooManyItems }
+        let placementCount = max(message.n_voted_placements, message.n_voted_at, message.n_closing_placements)
+        guard message.n_slots <= Slot.count, placementCount <= VoterList.placementsMax else { throw .tooManyItems }
+
+        let voterWords = UnsafeBufferPointer(start: message.voters, count: message.n_voters)
+        let voters = PeerID.list(from: voterWords[...])
+        let votedPlacements = Array(UnsafeBufferPointer(start: message.voted_placements, count: message.n_voted_placements))
+        // A duplicate would be counted twice toward a quorum.
+        guard Set(voters).count == voters.count, Set(votedPlacements).count == votedPlacements.count else { throw .undecodable }
+
+        let slots = try indices(message.slots, message.n_slots) { Slot(index: $0) }
+        let list = VoterList(
+            voters: voters,
+            since: message.since,
+            adoptedAt: message.adopted_at,
+            votedPlacements: votedPlacements,
+            votedAt: Array(UnsafeBufferPointer(start: message.voted_at, count: message.n_voted_at)),
+            closingPlacements: Array(UnsafeBufferPointer(start: message.closing_placements, count: message.n_closing_placements))
+        )
+        return OpenList(list: list, slots: slots)
     }
 }
