@@ -11,7 +11,8 @@ extension Cluster {
     }
 
     package func hasExpired(_ expiry: Tick?) -> Bool {
-        expiry.map { clock.tick().isAtOrAfter($0) } ?? false
+        guard let expiry else { return false }
+        return clock.tick().isAtOrAfter(expiry)
     }
 
     package func makeStamp(above stamp: Stamp) -> Stamp {
@@ -23,7 +24,8 @@ extension Cluster {
         guard let limit else {
             return makeStamp(above: stamp)
         }
-        return clock.nextReading(above: stamp.clock, until: limit).map { Stamp(clock: $0, origin: me.originTag) }
+        guard let reading = clock.nextReading(above: stamp.clock, until: limit) else { return nil }
+        return Stamp(clock: reading, origin: me.originTag)
     }
 
     /// Returns the time that has elapsed since `stamp` was created, or zero if the stamp is in the future.
@@ -44,6 +46,8 @@ extension Cluster {
         guard let expiry else { return nil }
         let now = milliseconds
         let ticks = UInt64(max(0, Tick(milliseconds: now).distance(to: expiry)))
-        return ticks == 0 ? 0 : ticks * Tick.milliseconds - now % Tick.milliseconds
+        guard ticks > 0 else { return 0 }
+        let elapsedInTick = now % Tick.milliseconds
+        return ticks * Tick.milliseconds - elapsedInTick
     }
 }

@@ -19,17 +19,26 @@ package struct Deadline: Sendable {
     /// - Parameter nanoseconds: The deadline as a monotonic time, or `.max` if each operation has its own deadline.
     @inlinable @inline(__always)
     package static func limit<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        nanoseconds == .max ? try await body() : try await shorten(to: nanoseconds, body)
+        if nanoseconds == .max {
+            return try await body()
+        }
+        return try await shorten(to: nanoseconds, body)
     }
 
     @usableFromInline
     static func shorten<Result>(to nanoseconds: Int64, _ body: () async throws -> Result) async rethrows -> Result {
-        nanoseconds < enclosing ? try await $enclosing.withValue(nanoseconds, operation: body) : try await body()
+        guard nanoseconds < enclosing else {
+            return try await body()
+        }
+        return try await $enclosing.withValue(nanoseconds, operation: body)
     }
 
     /// Runs application code without the enclosing deadline. Otherwise, any task that the code starts would inherit the deadline.
     package static func withoutLimit<Result>(_ body: () throws -> Result) rethrows -> Result {
-        enclosing == .max ? try body() : try $enclosing.withValue(.max, operation: body)
+        if enclosing == .max {
+            return try body()
+        }
+        return try $enclosing.withValue(.max, operation: body)
     }
 }
 
@@ -51,7 +60,8 @@ extension Cluster {
     /// Large calls get more time, because the batches for each owner are sent one after another. A call gets one `callTimeout` for every
     /// ``WireLimits/keysMax`` keys or for every 8 MiB, whichever gives more time.
     package func batchDeadline(keyCount: Int, byteCount: Int = 0, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
-        let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / (8 << 20))
+        let bytesPerTimeout = 8 * 1024 * 1024
+        let extraTimeouts = max((keyCount - 1) / WireLimits.keysMax, (byteCount - 1) / bytesPerTimeout)
         return start + callTimeout * Int64(extraTimeouts + 1)
     }
 

@@ -62,12 +62,10 @@ package final class PeerLifecycle: Sendable {
     }
 
     package var isStopped: Bool {
-        phase.withLock {
-            if case .stopped = $0 {
-                true
-            } else {
-                false
-            }
+        if case .stopped = currentPhase {
+            true
+        } else {
+            false
         }
     }
 
@@ -211,11 +209,14 @@ package final class PeerLifecycle: Sendable {
             case .stopped:
                 throw EngineError(.shuttingDown, "The peer has stopped.")
             case .discovering:
-                guard await changes.wait(until: sharedDeadline(waitDeadline), for: { !isDiscovering }) else {
-                    return try Task.checkCancellation()
+                let hasFinishedDiscovery = await changes.wait(until: sharedDeadline(waitDeadline)) { !isDiscovering }
+                guard hasFinishedDiscovery else {
+                    try Task.checkCancellation()
+                    return
                 }
             case .idle, .starting:
-                guard await changes.wait(until: waitDeadline, for: { !isAboutToStart }) else {
+                let hasStarted = await changes.wait(until: waitDeadline) { !isAboutToStart }
+                guard hasStarted else {
                     try Task.checkCancellation()
                     warnIfIdle()
                     throw EngineError(.notRunning, "The peer is not running. Call `start()` or `run()`, or add it to a ServiceGroup.")
@@ -245,16 +246,19 @@ package final class PeerLifecycle: Sendable {
     private func sharedDeadline(_ callerDeadline: Int64) -> Int64 {
         phase.withLock { phase in
             guard case .discovering(let transport, let shared) = phase else { return callerDeadline }
-            if shared == nil {
-                phase = .discovering(transport, deadline: callerDeadline)
+            if let shared {
+                return min(callerDeadline, shared)
             }
-            return min(callerDeadline, shared ?? callerDeadline)
+            phase = .discovering(transport, deadline: callerDeadline)
+            return callerDeadline
         }
     }
 
     /// Logs a one-time warning if `run()` was never called. Operations also throw, but web frameworks often hide those errors.
     private func warnIfIdle() {
-        guard case .idle = currentPhase, !hasWarned.exchange(true, ordering: .relaxed) else { return }
+        guard case .idle = currentPhase else { return }
+        let hadWarned = hasWarned.exchange(true, ordering: .relaxed)
+        guard !hadWarned else { return }
         logger.warning("A cache is in use, but its peer was never run; call `start()` or `run()`, or add the peer to a ServiceGroup")
     }
 }

@@ -27,7 +27,8 @@ package struct RequestTimeout: Sendable {
 
     /// Returns how long to wait if nothing at all arrives from the other peer, in nanoseconds.
     func silenceLimit(at now: Int64) -> Int64? {
-        silenceDeadline.map { max($0 &- now, Self.minimumNanoseconds) }
+        guard let silenceDeadline else { return nil }
+        return max(silenceDeadline &- now, Self.minimumNanoseconds)
     }
 
     /// Converts a timeout to the unit of the wire format, rounding up.

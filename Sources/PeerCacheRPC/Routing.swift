@@ -16,19 +16,24 @@ package final class Routing: Sendable {
     package var digest: UInt64 { placement.digest }
 
     /// The other members that can receive requests, sorted by ID. This is O(members).
-    package var reachableMembers: [PeerID] { (view?.members ?? []).filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id) }
+    package var reachableMembers: [PeerID] {
+        guard let view else { return [] }
+        return view.members.filter { $0.status.isPresent && $0.record.id != me }.map(\.record.id)
+    }
 
     package func owner(_ hash: UInt64) -> PeerID? {
         placement.owner(of: Slot(hash: hash))
     }
 
     package func isOwned(_ hash: UInt64) -> Bool {
-        myIndex != nil && placement.ownerIndex(hash: hash) == myIndex
+        guard let myIndex else { return false }
+        return placement.ownerIndex(hash: hash) == myIndex
     }
 
     /// Returns whether this peer is one of the slot's first `copies` replicas. This is O(ranks in the placement).
     package func isReplica(_ slot: Slot, copies: Int) -> Bool {
-        myIndex.map { placement.isReplica($0, of: slot, copies: copies) } ?? false
+        guard let myIndex else { return false }
+        return placement.isReplica(myIndex, of: slot, copies: copies)
     }
 
     /// Returns the key's replicas, starting with the owner. A small cluster may have fewer than `copies`.

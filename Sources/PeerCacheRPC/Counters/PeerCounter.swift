@@ -1,26 +1,32 @@
 /// The counters that a peer keeps across all of its caches.
 package enum PeerCounter: Int, CaseIterable, Sendable {
-    /// Requests sent to other peers, and requests that got no response.
+    /// Requests sent to other peers.
     case peerRequests
+    /// Requests that got no response.
     case peerErrors
-    /// Writes sent to replicas, and writes dropped because the queue was full or there was no connection.
+    /// Writes sent to replicas.
     case copiesSent
+    /// Writes to replicas that were dropped, because the queue was full or there was no connection.
     case copiesDropped
-    /// Near-cache invalidations that were sent, received, or detected as missing. An owner tracks which peers have each key in their near
-    /// caches. When the owner has no room left to track a key, it invalidates the key and increments `sharersDisplaced`.
+    /// Near-cache invalidations that were sent.
     case invalidationsSent
+    /// Near-cache invalidations that were received.
     case invalidationsReceived
+    /// Near-cache invalidations that were detected as missing.
     case invalidationGaps
+    /// Keys that an owner invalidated because it had no room left to track which peers have them in their near caches.
     case sharersDisplaced
     /// Requests sent to owners in order to renew near-cache entries.
     case nearRenewals
-    /// Acknowledged writes that did not fit in the journal, and journal entries that were replayed to a new owner.
+    /// Acknowledged writes that did not fit in the journal.
     case journalOverflows
+    /// Journal entries that were replayed to a new owner.
     case journalReplays
     /// Writes rejected because their stamp was too far in the future.
     case clockSkew
-    /// Buckets that anti-entropy has repaired, and the entries sent to other replicas during those repairs.
+    /// Buckets that anti-entropy has repaired.
     case bucketsRepaired
+    /// Entries sent to other replicas during those repairs.
     case entriesShipped
     /// Reads that another replica answered while this peer was still taking over the key's slot.
     case warmHits

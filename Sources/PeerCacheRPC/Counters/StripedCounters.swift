@@ -5,15 +5,23 @@ public import CPeerCacheThreadNumber
 package struct StripedCounters<Name: CaseIterable & RawRepresentable & Sendable>: Sendable where Name.RawValue == Int {
     @usableFromInline
     package final class Storage: Sendable {
+        /// The number of stripes. It is a power of two, so that a mask selects the stripe.
         @inlinable static var stripes: Int { 16 }
+        /// The number of words per stripe.
         @usableFromInline let stride: Int
         // This is safe because the pointer never changes, the memory lives as long as this object, and all access to it is atomic.
         @usableFromInline nonisolated(unsafe) let words: UnsafeMutablePointer<Atomic<UInt64>>
 
         init(counterCount: Int) {
-            stride = (counterCount + 15) / 16 * 16  // Round up to pairs of cache lines, because prefetchers fetch two at once.
+            // Stripes start at pairs of cache lines, because prefetchers fetch two lines at once.
+            let alignment = 128
+            let wordBytes = MemoryLayout<UInt64>.size
+            let wordsPerPair = alignment / wordBytes
+            let pairsPerStripe = (counterCount + wordsPerPair - 1) / wordsPerPair
+            stride = pairsPerStripe * wordsPerPair
+
             let count = stride * Self.stripes
-            let raw = UnsafeMutableRawPointer.allocate(byteCount: count * 8, alignment: 128)
+            let raw = UnsafeMutableRawPointer.allocate(byteCount: count * wordBytes, alignment: alignment)
             words = raw.bindMemory(to: Atomic<UInt64>.self, capacity: count)
             for index in 0..<count {
                 (words + index).initialize(to: Atomic(0))

@@ -15,7 +15,8 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     package func record(_ series: Series, nanoseconds: Int64) {
         let start = series.rawValue * width
         storage.add(at: start + buckets.index(of: nanoseconds), 1)
-        storage.add(at: start + width - 1, UInt64(max(0, nanoseconds)))
+        let sumIndex = start + width - 1
+        storage.add(at: sumIndex, UInt64(max(0, nanoseconds)))
     }
 
     /// Records the time that has elapsed since `startedAt`, which is a reading of the monotonic clock.
@@ -26,11 +27,9 @@ package struct StripedHistograms<Series: CaseIterable & RawRepresentable & Senda
     /// Returns the totals of a series, in O(buckets × stripes).
     package func reading(_ series: Series) -> HistogramReading {
         let start = series.rawValue * width
-        return HistogramReading(
-            buckets: buckets,
-            counts: (start..<start + width - 1).map { storage.value(at: $0) },
-            nanoseconds: storage.value(at: start + width - 1)
-        )
+        let sumIndex = start + width - 1
+        let counts = (start..<sumIndex).map { storage.value(at: $0) }
+        return HistogramReading(buckets: buckets, counts: counts, nanoseconds: storage.value(at: sumIndex))
     }
 }
 

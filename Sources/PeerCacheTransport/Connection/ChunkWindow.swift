@@ -6,6 +6,11 @@ internal import DequeModule
 /// The window adapts to round-trip times, as in TCP Vegas (Brakmo, O'Malley and Peterson, 1994). It grows by one chunk if all round trips
 /// in a full window are close to the recent minimum. It shrinks by one chunk if a round trip exceeds that minimum by over 50 %.
 package struct ChunkWindow: Sendable {
+    private struct SentChunk {
+        let sentAt: Int64
+        let isFullSize: Bool
+    }
+
     /// The maximum window, in chunks. This is 6 MiB, which takes 50 ms to send at one gigabit per second.
     package static let sizeMax = 24
     /// The length of a period, in chunks. The shortest round trip is measured afresh in each period, because the link may change.
@@ -13,14 +18,15 @@ package struct ChunkWindow: Sendable {
 
     /// The number of chunks that may be unacknowledged at a time.
     package private(set) var size = 1
-    /// The send times of the unacknowledged chunks, in nanoseconds. Only full-size chunks are timed.
-    private var sent = Deque<(at: Int64, isWhole: Bool)>()
+    /// The unacknowledged chunks, oldest first. Only full-size chunks are timed.
+    private var sent = Deque<SentChunk>()
     private var lastAcknowledgedAt = Int64.min
-    /// The shortest round trips. `minRoundTrip` covers the last two periods, and `periodMinRoundTrip` covers only the current one.
+    /// The shortest round trip of the last two periods.
     private var minRoundTrip = Int64.max
+    /// The shortest round trip of the current period.
     private var periodMinRoundTrip = Int64.max
     /// The number of chunks acknowledged in the current period.
-    private var count = 0
+    private var periodChunkCount = 0
     /// The number of consecutive chunks whose round trip was at most 25 % above the minimum.
     private var fastChunkCount = 0
 
@@ -29,44 +35,54 @@ package struct ChunkWindow: Sendable {
     package var isOpen: Bool { sent.count < size }
 
     /// The time at which the sender started waiting for an acknowledgement. `nil` if the window has room for another chunk.
-    package var waitingSince: Int64? { isOpen ? nil : sent.first.map { max($0.at, lastAcknowledgedAt) } }
+    package var waitingSince: Int64? {
+        guard !isOpen, let oldest = sent.first else { return nil }
+        return max(oldest.sentAt, lastAcknowledgedAt)
+    }
 
     package mutating func sent(at nanoseconds: Int64, isFullSize: Bool = true) {
-        sent.append((nanoseconds, isFullSize))
+        sent.append(SentChunk(sentAt: nanoseconds, isFullSize: isFullSize))
     }
 
     /// Records that the peer acknowledged `count` chunks. The count is clamped to the number that are outstanding.
     package mutating func acknowledged(_ count: Int, at nanoseconds: Int64) {
-        let isFull = !isOpen
+        let wasFull = !isOpen
         for _ in 0..<min(max(0, count), sent.count) {
             guard let chunk = sent.popFirst() else { return }
             lastAcknowledgedAt = nanoseconds
-            if chunk.isWhole {
-                recordRoundTrip(max(1, nanoseconds &- chunk.at), isFull: isFull)
+            if chunk.isFullSize {
+                recordRoundTrip(max(1, nanoseconds &- chunk.sentAt), wasFull: wasFull)
             }
         }
     }
 
-    private mutating func recordRoundTrip(_ time: Int64, isFull: Bool) {
-        count += 1
+    private mutating func startPeriod() {
+        minRoundTrip = periodMinRoundTrip
+        periodMinRoundTrip = .max
+        periodChunkCount = 0
+        // Halve the window to drain the queue, so that queueing delay is not mistaken for the latency of the link.
+        size = max(1, size / 2)
+        fastChunkCount = 0
+    }
+
+    private mutating func recordRoundTrip(_ time: Int64, wasFull: Bool) {
+        periodChunkCount += 1
         minRoundTrip = min(minRoundTrip, time)
         periodMinRoundTrip = min(periodMinRoundTrip, time)
-        if count == Self.period {
-            // Halve the window to drain the queue, so that queueing delay is not mistaken for the latency of the link.
-            minRoundTrip = periodMinRoundTrip
-            periodMinRoundTrip = .max
-            count = 0
-            size = max(1, size / 2)
-            fastChunkCount = 0
+        if periodChunkCount == Self.period {
+            startPeriod()
         }
+
         let queueingDelay = max(0, time - minRoundTrip)
         if queueingDelay > minRoundTrip / 2 {
             // Do not shrink the window below two chunks, so that one can be in transit while the other is being acknowledged.
-            size = max(min(size, 2), size - 1)
+            if size > 2 {
+                size -= 1
+            }
             fastChunkCount = 0
         } else if queueingDelay > minRoundTrip / 4 {
             fastChunkCount = 0
-        } else if isFull {
+        } else if wasFull {
             fastChunkCount += 1
             if fastChunkCount >= size {
                 size = min(Self.sizeMax, size + 1)

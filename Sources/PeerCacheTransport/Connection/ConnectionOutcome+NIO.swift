@@ -19,7 +19,7 @@ extension GossipMachine.ConnectionOutcome {
             self = .foreign(refusal.reason)
             return
         }
-        switch (error as? IOError)?.errnoCode ?? Self.errno(ofConnectionError: error) {
+        switch Self.errnoCode(of: error) {
         case ECONNREFUSED:
             self = .refused
         case ECONNRESET, EPIPE:
@@ -29,11 +29,15 @@ extension GossipMachine.ConnectionOutcome {
         }
     }
 
-    private static func errno(ofConnectionError error: any Error) -> CInt? {
-        guard let failures = (error as? NIOConnectionError)?.connectionErrors else { return nil }
+    private static func errnoCode(of error: any Error) -> CInt? {
+        if let error = error as? IOError {
+            return error.errnoCode
+        }
+        guard let failures = (error as? NIOConnectionError)?.connectionErrors, !failures.isEmpty else { return nil }
         let codes = failures.map { ($0.error as? IOError)?.errnoCode }
         // A host name may have several addresses. The dial counts as refused only if each one refused or reset the connection.
-        return codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET } && !codes.isEmpty ? ECONNREFUSED : nil
+        let isRefused = codes.allSatisfy { $0 == ECONNREFUSED || $0 == ECONNRESET }
+        return isRefused ? ECONNREFUSED : nil
     }
 }
 

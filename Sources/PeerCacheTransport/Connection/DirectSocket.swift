@@ -38,7 +38,10 @@ final class DirectSocket: Sendable {
         #else
         let flags = CInt(MSG_DONTWAIT) | CInt(MSG_NOSIGNAL)
         #endif
-        buffer.readWithUnsafeReadableBytes { max(0, send(descriptor, $0.baseAddress, $0.count, flags)) }
+        buffer.readWithUnsafeReadableBytes { bytes in
+            let sentCount = send(descriptor, bytes.baseAddress, bytes.count, flags)
+            return max(0, sentCount)
+        }
     }
 }
 

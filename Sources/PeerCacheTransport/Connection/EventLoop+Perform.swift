@@ -8,7 +8,7 @@ extension EventLoop {
         await withCheckedContinuation { continuation in
             execute { [completion = CompletionGuard(continuation)] in
                 work()
-                completion.resume(true)
+                completion.resume(hasRun: true)
             }
         }
     }
@@ -22,11 +22,12 @@ private final class CompletionGuard: Sendable {
         self.continuation = Lock(continuation)
     }
 
-    func resume(_ hasRun: Bool) {
-        continuation.withLock { $0.take() }?.resume(returning: hasRun)
+    func resume(hasRun: Bool) {
+        let waiting = continuation.withLock { $0.take() }
+        waiting?.resume(returning: hasRun)
     }
 
     deinit {
-        resume(false)
+        resume(hasRun: false)
     }
 }

@@ -4,8 +4,10 @@ internal import PeerCacheProtocol
 
 /// Decrypts a connection's inbound frames in order, for `FrameSplitter`. See handshake.md, "Frames".
 package struct FrameOpener: Sendable {
-    /// The valid values of an encrypted frame's length field. The shortest frame contains only a clock reading.
-    static let validLengths = WireEncoder.headerBytes - 4 + AESGCM.tagBytes...WireLimits.frameBytesMax + AESGCM.tagBytes
+    /// The valid values of an encrypted frame's length field.
+    static let validLengths = (payloadBytesMin + AESGCM.tagBytes)...(WireLimits.frameBytesMax + AESGCM.tagBytes)
+    /// The shortest frame contains only a clock reading.
+    private static let payloadBytesMin = WireEncoder.headerBytes - WireLimits.frameLengthBytes
     /// The largest payload buffer that is kept for reuse.
     private static let retainedBytesMax = 64 * 1024
 
@@ -33,9 +35,8 @@ package struct FrameOpener: Sendable {
             }
         }
         let written = payload.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { target in
-            let isAuthentic = sealed.withUnsafeReadableBytes { bytes in
-                target.baseAddress.map { epoch.open(bytes, number: number, to: $0) } ?? false
-            }
+            guard let plaintext = target.baseAddress else { return 0 }
+            let isAuthentic = sealed.withUnsafeReadableBytes { epoch.open($0, number: number, to: plaintext) }
             return isAuthentic ? count : 0
         }
         guard written == count else { throw .notAuthentic }

@@ -6,15 +6,16 @@ internal import PeerCacheProtocol
 ///
 /// This is a class so that the counter cannot be copied. Encrypting two frames with the same number and key would expose their contents.
 package final class FrameSealer: Sendable {
-    private struct State {
+    /// A position in the sequence of frames, with an epoch from which the frame's key can be derived.
+    fileprivate struct Position {
         var number: UInt64
         var epoch: FrameEpoch
     }
 
-    private let state: Lock<State>
+    private let state: Lock<Position>
 
     init(_ first: FrameEpoch, number: UInt64 = 0) {
-        state = Lock(State(number: number, epoch: first))
+        state = Lock(Position(number: number, epoch: first))
     }
 
     /// The number of the next frame, for tests.
@@ -23,13 +24,13 @@ package final class FrameSealer: Sendable {
     /// Assigns the next numbers to the frames. Frames must be numbered in the order in which they are sent, but can be encrypted later.
     package func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
         let count = frames.frameCount
-        let sealing: (epoch: FrameEpoch, number: UInt64) = state.withLock { state in
+        let first = state.withLock { state in
             let number = state.number
             state.number &+= UInt64(count)
             state.epoch = state.epoch.reaching(number)
-            return (state.epoch, number)
+            return Position(number: number, epoch: state.epoch)
         }
-        return NumberedFrames(frames: frames, count: count, sealing: sealing)
+        return NumberedFrames(frames: frames, count: count, first: first)
     }
 }
 
@@ -37,7 +38,7 @@ extension FrameSealer? {
     /// Like ``FrameSealer/number(_:)``. If the sealer is `nil`, the frames stay unencrypted.
     func number(_ frames: consuming ByteBuffer) -> NumberedFrames {
         guard let self else {
-            return NumberedFrames(frames: frames, count: 0, sealing: nil)
+            return NumberedFrames(frames: frames, count: 0, first: nil)
         }
         return self.number(frames)
     }
@@ -49,17 +50,18 @@ package struct NumberedFrames: Sendable {
     var prefix: ByteBuffer?
     private var frames: ByteBuffer
     private let count: Int
-    private let sealing: (epoch: FrameEpoch, number: UInt64)?
+    /// The position of the first frame, or `nil` if the frames are not encrypted.
+    private let first: FrameSealer.Position?
 
-    fileprivate init(frames: ByteBuffer, count: Int, sealing: (epoch: FrameEpoch, number: UInt64)?) {
+    fileprivate init(frames: ByteBuffer, count: Int, first: FrameSealer.Position?) {
         self.frames = frames
         self.count = count
-        self.sealing = sealing
+        self.first = first
     }
 
     /// Wraps bytes that need no further encryption.
     init(ready bytes: ByteBuffer) {
-        self.init(frames: ByteBuffer(), count: 0, sealing: nil)
+        self.init(frames: ByteBuffer(), count: 0, first: nil)
         prefix = bytes
     }
 
@@ -72,7 +74,7 @@ package struct NumberedFrames: Sendable {
     }
 
     private mutating func encrypt() {
-        guard let sealing else { return }
+        guard let first else { return }
         var end = frames.readableBytes
         frames.writeRepeatingByte(0, count: count * AESGCM.tagBytes)
         frames.withUnsafeMutableReadableBytes { bytes in
@@ -85,9 +87,10 @@ package struct NumberedFrames: Sendable {
                 if index > 0 {
                     target.copyMemory(from: frame, byteCount: length)
                 }
-                let number = sealing.number &+ UInt64(index)
-                let payload = UnsafeRawBufferPointer(start: target + 4, count: length - 4)
-                sealing.epoch.reaching(number).seal(payload, number: number, to: target)
+                let number = first.number &+ UInt64(index)
+                let payloadStart = target + WireLimits.frameLengthBytes
+                let payload = UnsafeRawBufferPointer(start: payloadStart, count: length - WireLimits.frameLengthBytes)
+                first.epoch.reaching(number).seal(payload, number: number, to: target)
                 end -= length
             }
         }
@@ -96,9 +99,12 @@ package struct NumberedFrames: Sendable {
 
 extension UnsafeRawPointer {
     fileprivate func offset(ofFrame index: Int) -> Int {
-        (0..<index).reduce(0) { offset, _ in
-            offset + 4 + Int(UInt32(bigEndian: loadUnaligned(fromByteOffset: offset, as: UInt32.self)))
+        var offset = 0
+        for _ in 0..<index {
+            let payloadBytes = UInt32(bigEndian: loadUnaligned(fromByteOffset: offset, as: UInt32.self))
+            offset += WireLimits.frameLengthBytes + Int(payloadBytes)
         }
+        return offset
     }
 }
 
@@ -108,7 +114,7 @@ extension ByteBuffer {
         var count = 0
         var index = readerIndex
         while let length: UInt32 = getInteger(at: index) {
-            index += 4 + Int(length)
+            index += WireLimits.frameLengthBytes + Int(length)
             count += 1
         }
         return count

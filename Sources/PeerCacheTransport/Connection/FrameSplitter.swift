@@ -31,8 +31,8 @@ package struct FrameSplitter {
         } else {
             guard FrameOpener.validLengths.contains(Int(length)) else { throw .notAuthentic }
         }
-        guard buffer.readableBytes - 4 >= Int(length) else { return nil }
-        buffer.moveReaderIndex(forwardBy: 4)
+        guard buffer.readableBytes - WireLimits.frameLengthBytes >= Int(length) else { return nil }
+        buffer.moveReaderIndex(forwardBy: WireLimits.frameLengthBytes)
         guard let frame = buffer.readSlice(length: Int(length)) else { return nil }
         return try opener?.open(frame) ?? frame
     }

@@ -26,8 +26,11 @@ struct GossipQueue {
         }
         byteCount += message.readableBytes
         messages.append(message)
+        guard isStalled else { return 0 }
+
         var dropped = 0
-        while isStalled, byteCount > Self.bytesMax, messages.count > 1, let oldest = messages.popFirst() {
+        while byteCount > Self.bytesMax, messages.count > 1 {
+            let oldest = messages.removeFirst()
             byteCount -= oldest.readableBytes
             dropped += 1
         }

@@ -19,6 +19,8 @@ final class HandshakeAdmission: Sendable {
     /// applies only while more than half of `agreementsPerSecond`, the budget for all addresses, is used up.
     static let agreementsPerHostMax = 50
 
+    private static let nanosecondsPerSecond: Int64 = 1_000_000_000
+
     private struct Pending {
         let id: ConnectionID
         let host: String
@@ -30,11 +32,20 @@ final class HandshakeAdmission: Sendable {
         var count = 0
         /// The pending handshakes, oldest first.
         var pending: [Pending] = []
+        /// The token bucket that limits the rate of key agreements.
         var tokens = Double(HandshakeAdmission.agreementsPerSecond)
         var refilledNanoseconds: Int64 = 0
         /// The number of key agreements per address in the current one-second window.
         var agreementsByHost: [String: Int] = [:]
         var countedSinceNanoseconds: Int64 = 0
+
+        /// Returns the pending handshake that must be closed to make room for one from `host`, or `nil` if there is room.
+        func indexToDisplace(for host: String) -> Int? {
+            if pending.count(where: { $0.host == host }) >= HandshakeAdmission.pendingPerHostMax {
+                return pending.firstIndex { $0.host == host }
+            }
+            return pending.count >= HandshakeAdmission.pendingMax ? pending.startIndex : nil
+        }
     }
 
     private let state = Lock(State())
@@ -45,11 +56,11 @@ final class HandshakeAdmission: Sendable {
         let host = channel.remoteAddress?.ipAddress ?? ""
         return state.withLock { state in
             guard state.count < Self.connectionsMax else { return nil }
-            var oldest = state.pending.count < Self.pendingMax ? nil : state.pending.startIndex
-            if state.pending.count(where: { $0.host == host }) >= Self.pendingPerHostMax {
-                oldest = state.pending.firstIndex { $0.host == host }
+            var displaced: (any Channel)?
+            if let index = state.indexToDisplace(for: host) {
+                displaced = state.pending.remove(at: index).channel
             }
-            let displaced = oldest.map { state.pending.remove(at: $0).channel }
+
             state.count += 1
             state.nextID &+= 1
             let id = GossipMachine.inbound(state.nextID)
@@ -60,7 +71,7 @@ final class HandshakeAdmission: Sendable {
 
     /// Records that the remote peer has authenticated.
     func finished(_ id: ConnectionID) {
-        state.withLock { $0.pending.removeAll { $0.id == id } }
+        state.withLock { state in state.pending.removeAll { $0.id == id } }
     }
 
     func ended(_ id: ConnectionID) {
@@ -74,15 +85,18 @@ final class HandshakeAdmission: Sendable {
     func allowsKeyAgreement(with host: String, nowNanoseconds: Int64) -> Bool {
         state.withLock { state in
             let capacity = Double(Self.agreementsPerSecond)
-            let elapsed = Double(nowNanoseconds - state.refilledNanoseconds) / 1e9
-            state.tokens = min(capacity, state.tokens + max(0, elapsed) * capacity)
+            let elapsedSeconds = Double(nowNanoseconds - state.refilledNanoseconds) / Double(Self.nanosecondsPerSecond)
+            state.tokens = min(capacity, state.tokens + max(0, elapsedSeconds) * capacity)
             state.refilledNanoseconds = nowNanoseconds
-            if nowNanoseconds - state.countedSinceNanoseconds >= 1_000_000_000 {
+
+            if nowNanoseconds - state.countedSinceNanoseconds >= Self.nanosecondsPerSecond {
                 state.agreementsByHost.removeAll(keepingCapacity: true)
                 state.countedSinceNanoseconds = nowNanoseconds
             }
+
             let count = state.agreementsByHost[host, default: 0]
-            guard state.tokens >= (count < Self.agreementsPerHostMax ? 1 : capacity / 2) else { return false }
+            let requiredTokens = count < Self.agreementsPerHostMax ? 1 : capacity / 2
+            guard state.tokens >= requiredTokens else { return false }
             state.tokens -= 1
             state.agreementsByHost[host] = count + 1
             return true

@@ -14,16 +14,19 @@ package struct OutboundFrames {
 
     /// The size at which a block stops accepting items.
     static let blockBytes = 128 * 1024
+    private static let capacityMin = 1024
 
     private var fullBlocks = Deque<Block>()
     private var fullBytes = 0
+    /// The block that is being filled.
     private var buffer = ByteBuffer()
     /// The offset of the frame that is being filled.
     private var frameStart = 0
     private var frameStarts: [Int] = []
     private var frameItems = 0
-    private var capacityHint = 1024
-    /// The kind of the last request, for metrics.
+    /// The initial capacity of the next buffer, which follows the size of the last one.
+    private var capacityHint = Self.capacityMin
+    /// The kind of the last request, for its metrics and for decoding its response.
     package private(set) var lastKind = RequestKind.get
     /// The trace context to attach to subsequent requests, or empty for none.
     package var trace: [UInt8] = []
@@ -38,28 +41,29 @@ package struct OutboundFrames {
     package mutating func append(_ request: WireRequest) {
         lastKind = request.kind
         if trace.isEmpty {
-            return WireEncoder.request(request) { append($0, $1) }
+            WireEncoder.request(request) { appendItem(count: $0, writingWith: $1) }
+            return
         }
         lastCache = String(decoding: request.cache, as: UTF8.self)
         let trace = trace
         trace.withUnsafeBytes { bytes in
             var traced = request
             traced.trace = bytes
-            WireEncoder.request(traced) { append($0, $1) }
+            WireEncoder.request(traced) { appendItem(count: $0, writingWith: $1) }
         }
     }
 
     package mutating func append(_ response: WireResponse) {
-        WireEncoder.response(response) { append($0, $1) }
+        WireEncoder.response(response) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(_ gossip: GossipMessage) {
-        WireEncoder.gossip(gossip) { append($0, $1) }
+        WireEncoder.gossip(gossip) { appendItem(count: $0, writingWith: $1) }
     }
 
     mutating func append(encoded item: ByteBuffer) {
         item.withUnsafeReadableBytes { bytes in
-            append(bytes.count) { target in
+            appendItem(count: bytes.count) { target in
                 if let base = bytes.baseAddress {
                     target.copyMemory(from: base, byteCount: bytes.count)
                 }
@@ -68,27 +72,27 @@ package struct OutboundFrames {
     }
 
     package mutating func append(_ hello: WireHello) {
-        WireEncoder.hello(hello) { append($0, $1) }
+        WireEncoder.hello(hello) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(_ goodbye: Goodbye) {
-        WireEncoder.goodbye(goodbye) { append($0, $1) }
+        WireEncoder.goodbye(goodbye) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(_ invalidation: WireInvalidation) {
-        WireEncoder.invalidation(invalidation) { append($0, $1) }
+        WireEncoder.invalidation(invalidation) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(cancel id: UInt64) {
-        WireEncoder.cancel(id: id) { append($0, $1) }
+        WireEncoder.cancel(id: id) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(acknowledgedChunks count: Int) {
-        WireEncoder.acknowledge(chunks: count) { append($0, $1) }
+        WireEncoder.acknowledge(chunks: count) { appendItem(count: $0, writingWith: $1) }
     }
 
     package mutating func append(chunk: UnsafeRawBufferPointer, id: UInt64, isResponse: Bool) {
-        WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { append($0, $1) }
+        WireEncoder.chunk(id: id, isResponse: isResponse, bytes: chunk) { appendItem(count: $0, writingWith: $1) }
     }
 
     /// Removes and returns all frames. See ``takeBlock(hlc:)``.
@@ -105,14 +109,14 @@ package struct OutboundFrames {
     mutating func takeBlock(hlc: UInt64) -> ByteBuffer {
         if var block = fullBlocks.popFirst() {
             fullBytes -= block.buffer.readableBytes
-            Self.writeHeaders(into: &block.buffer, block.frameStarts, hlc)
+            Self.writeHeaders(into: &block.buffer, frameStarts: block.frameStarts, hlc: hlc)
             return block.buffer
         }
         // Avoid a copy, because every small request takes this path.
-        Self.writeHeaders(into: &buffer, frameStarts, hlc)
+        Self.writeHeaders(into: &buffer, frameStarts: frameStarts, hlc: hlc)
         let taken = buffer
         // Leave room for the authentication tag of an encrypted frame.
-        capacityHint = max(1024, min(taken.readableBytes + AESGCM.tagBytes, WireLimits.frameBytesTarget))
+        capacityHint = max(Self.capacityMin, min(taken.readableBytes + AESGCM.tagBytes, WireLimits.frameBytesTarget))
         buffer = ByteBuffer()
         frameStarts.removeAll(keepingCapacity: true)
         return taken
@@ -125,7 +129,7 @@ package struct OutboundFrames {
         }
     }
 
-    private static func writeHeaders(into buffer: inout ByteBuffer, _ frameStarts: [Int], _ hlc: UInt64) {
+    private static func writeHeaders(into buffer: inout ByteBuffer, frameStarts: [Int], hlc: UInt64) {
         for (index, start) in frameStarts.enumerated() {
             let end = index + 1 < frameStarts.count ? frameStarts[index + 1] : buffer.writerIndex
             buffer.withVeryUnsafeMutableBytes { bytes in
@@ -135,29 +139,42 @@ package struct OutboundFrames {
         }
     }
 
-    private mutating func append(_ count: Int, _ write: (UnsafeMutableRawPointer) -> Void) {
+    /// Appends an item of `count` bytes, which `write` must initialize. This starts a new block or frame if the current one is full.
+    private mutating func appendItem(count: Int, writingWith write: (UnsafeMutableRawPointer) -> Void) {
         if buffer.readableBytes >= Self.blockBytes {
-            fullBytes += buffer.readableBytes
-            fullBlocks.append(Block(buffer: buffer, frameStarts: frameStarts))
-            buffer = ByteBuffer()
-            frameStarts = []
+            finishBlock()
         }
         if frameStarts.isEmpty {
             buffer.clear(minimumCapacity: capacityHint)
+            startFrame()
+        } else if !frameHasRoom(for: count) {
+            startFrame()
         }
-        if frameStarts.isEmpty || buffer.writerIndex - frameStart + count > WireLimits.frameBytesTarget
-            || frameItems >= WireLimits.frameItemsTarget
-        {
-            frameStart = buffer.writerIndex
-            frameItems = 0
-            frameStarts.append(frameStart)
-            buffer.writeRepeatingByte(0, count: WireEncoder.headerBytes)
-        }
+
         frameItems += 1
         buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: count) { bytes in
             guard let base = bytes.baseAddress else { return 0 }
             write(base)
             return count
         }
+    }
+
+    private func frameHasRoom(for count: Int) -> Bool {
+        let frameBytes = buffer.writerIndex - frameStart
+        return frameBytes + count <= WireLimits.frameBytesTarget && frameItems < WireLimits.frameItemsTarget
+    }
+
+    private mutating func startFrame() {
+        frameStart = buffer.writerIndex
+        frameItems = 0
+        frameStarts.append(frameStart)
+        buffer.writeRepeatingByte(0, count: WireEncoder.headerBytes)
+    }
+
+    private mutating func finishBlock() {
+        fullBytes += buffer.readableBytes
+        fullBlocks.append(Block(buffer: buffer, frameStarts: frameStarts))
+        buffer = ByteBuffer()
+        frameStarts = []
     }
 }

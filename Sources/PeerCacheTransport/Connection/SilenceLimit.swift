@@ -24,6 +24,7 @@ package struct SilenceLimit: Sendable {
         self.start = start
     }
 
+    /// Whether the peer has been silent for a quarter of the limit, which leaves it enough time to answer a probe.
     package func needsProbe(lastReceived: Int64, now: Int64) -> Bool {
         now - max(start, lastReceived) >= duration / 4
     }
@@ -31,6 +32,8 @@ package struct SilenceLimit: Sendable {
     /// Whether the peer has been silent for `duration`, and the probe has been unanswered for half that time. Without the second condition,
     /// a pause of this process could use up the limit before the peer had a chance to answer.
     package func isExceeded(by silence: Silence, now: Int64) -> Bool {
-        now - max(start, silence.lastReceived) >= duration && now - silence.probedAt >= duration / 2
+        let silentFor = now - max(start, silence.lastReceived)
+        let unansweredFor = now - silence.probedAt
+        return silentFor >= duration && unansweredFor >= duration / 2
     }
 }

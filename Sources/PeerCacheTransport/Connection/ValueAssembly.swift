@@ -48,7 +48,8 @@ package struct ValueAssembly {
     package mutating func begin(id: UInt64, header: Header, bytes: UInt64, nowNanoseconds: Int64) -> Bool {
         guard let bytes = Int(exactly: bytes), bytes > 0, bytes <= limits.valueBytesMax else { return false }
         let part = PartialValue(id: id, header: header, bytes: bytes, startedNanoseconds: nowNanoseconds)
-        guard index(id: id, isResponse: part.isResponse) == nil, bytes <= limits.assemblyBytesMax - byteCount else { return false }
+        guard index(id: id, isResponse: part.isResponse) == nil else { return false }
+        guard bytes <= limits.assemblyBytesMax - byteCount else { return false }
         if !part.isResponse, partialValues.count(where: { !$0.isResponse }) >= limits.assembliesMax {
             return false
         }
