@@ -26,13 +26,13 @@ package enum SampleFrame {
 
     /// Like ``bytes(of:hlc:)``, but without the length prefix.
     package static func payload(of messages: [OwnedMessage], hlc: UInt64 = 0) -> [UInt8] {
-        Array(bytes(of: messages, hlc: hlc)[4...])
+        Array(bytes(of: messages, hlc: hlc)[WireLimits.frameLengthBytes...])
     }
 
     /// Prepends the length prefix to a payload.
     package static func framed(_ payload: some Collection<UInt8>) -> [UInt8] {
         let count = UInt32(truncatingIfNeeded: payload.count)
-        return [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: count >> $0) } + payload
+        return withUnsafeBytes(of: count.bigEndian) { Array($0) } + payload
     }
 
     /// Returns the messages of a payload in delivery order, or the decoding error.

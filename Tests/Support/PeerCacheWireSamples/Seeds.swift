@@ -7,7 +7,10 @@ package enum Seeds {
 
     /// Returns the given seeds, or only `PEERCACHE_SEED` if it is set, so that a failed run can be reproduced.
     package static func chosen(_ seeds: some Sequence<UInt64>) -> [UInt64] {
-        ProcessInfo.processInfo.environment["PEERCACHE_SEED"].flatMap { UInt64($0) }.map { [$0] } ?? Array(seeds)
+        if let text = ProcessInfo.processInfo.environment["PEERCACHE_SEED"], let seed = UInt64(text) {
+            return [seed]
+        }
+        return Array(seeds)
     }
 
     /// Like ``chosen(_:)``, for a costly test. Unless ``sweepsAll`` is true, this returns only the first tenth of the seeds, or one seed.

@@ -69,15 +69,7 @@ enum FuzzTarget: UInt8, CaseIterable {
                 break
             }
         }
-        roundTrip(
-            messages.filter {
-                if case .unknownRequest = $0 {
-                    false
-                } else {
-                    true
-                }
-            }
-        )
+        roundTrip(messages)
     }
 
     /// Parses a value in both `getMany` formats: first as a list of keys, then as a list of items. Both parsers must cope with arbitrary
@@ -109,12 +101,16 @@ enum FuzzTarget: UInt8, CaseIterable {
     /// does, so a re-encoded message can exceed the size limits. Such messages are skipped.
     private static func roundTrip(_ messages: [OwnedMessage]) {
         for message in messages {
+            if case .unknownRequest = message {
+                continue
+            }
             let payload = SampleFrame.payload(of: [message])
             guard payload.count <= WireLimits.frameBytesMax else { continue }
             let again = SampleFrame.decode(payload)
             if case .failure(.undecodable) = again {
+                // Our encoding of the message exceeds the decoder's memory cap.
                 continue
-            }  // Our encoding of the message exceeds the decoder's memory cap.
+            }
             require(again == .success([message]), "round trip of \(message)")
         }
     }
@@ -126,26 +122,8 @@ enum FuzzTarget: UInt8, CaseIterable {
         var messages: [OwnedMessage] = []
         while !random.isEmpty, messages.count < 8 {
             let message = random.next() % 16 == 0 ? samples.hello(using: &random) : samples.message(using: &random)
-            if case .goodbye = message,
-                messages.contains(where: {
-                    if case .goodbye = $0 {
-                        true
-                    } else {
-                        false
-                    }
-                })
-            {
-                continue
-            }
-            if case .hello = message,
-                messages.contains(where: {
-                    if case .hello = $0 {
-                        true
-                    } else {
-                        false
-                    }
-                })
-            {
+            let isRepeat = messages.contains { $0.rank == message.rank }
+            if isRepeat, message.appearsAtMostOncePerFrame {
                 continue
             }
             messages.append(message)
@@ -258,11 +236,10 @@ enum FuzzTarget: UInt8, CaseIterable {
             switch step & 3 {
             case 0:
                 let bytes = step & 4 != 0 ? input.number() : UInt64(input.byte()) * 16
-                let empty = UnsafeRawBufferPointer(start: nil, count: 0)
                 let header: ValueAssembly.Header =
                     isResponse
                     ? .response(StoredResponse(WireResponse(id: 1, status: .ok)))
-                    : .request(StoredRequest(WireRequest(kind: .set, cache: empty)))
+                    : .request(StoredRequest(WireRequest(kind: .set, cache: .empty)))
                 _ = assembly.begin(id: id, header: header, bytes: bytes, nowNanoseconds: now)
             case 1:
                 let chunk = [UInt8](repeating: step, count: Int(input.byte()) * 16)
@@ -310,6 +287,17 @@ enum FuzzTarget: UInt8, CaseIterable {
                 _ = table.take(input.number())
             }
             require(table.count <= 8 && table.count == inUse.count, "count \(table.count), \(inUse.count)")
+        }
+    }
+}
+
+extension OwnedMessage {
+    fileprivate var appearsAtMostOncePerFrame: Bool {
+        switch self {
+        case .hello, .goodbye:
+            true
+        default:
+            false
         }
     }
 }
