@@ -38,16 +38,16 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let refresh = RequestFlags(rawValue: 1 << 19)
     /// In a `get` request, means that the caller can load the key itself. The owner may then respond with the status `load`.
     package static let callerLoads = RequestFlags(rawValue: 1 << 20)
-    /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also set,
-    /// the caller loaded a value that is too large to send.
+    /// In an `endLease` request, asks the owner to pass the value to the waiters without storing it. If `failed` and `tombstone` are also
+    /// set, the caller loaded a value that is too large to send.
     package static let unstored = RequestFlags(rawValue: 1 << 21)
-    /// In an `endLease` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller has
-    /// abandoned the load instead.
+    /// In an `endLease` request, means that the loader threw the error that the payload describes. If `tombstone` is also set, the caller
+    /// has abandoned the load instead.
     package static let failed = RequestFlags(rawValue: 1 << 22)
     /// In a `compareAndSet` request, means that the new value keeps the expiry of the old one.
     package static let preservesExpiry = RequestFlags(rawValue: 1 << 24)
-    /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a `compareAndSet` request, means
-    /// that the caller releases the lock without writing.
+    /// In a `readForUpdate` request, means that the caller lost a conflict and wants to wait for the key's update lock. In a
+    /// `compareAndSet` request, means that the caller releases the lock without writing.
     package static let updateLock = RequestFlags(rawValue: 1 << 25)
     // Do not reuse bit 26, which commit 2917800d sets.
     /// In a `get` request, means that the caller can load the key itself, but wants to do so only if the owner has no loader.
@@ -56,8 +56,8 @@ package struct RequestFlags: OptionSet, Sendable {
     package static let preservesTags = RequestFlags(rawValue: 1 << 28)
     /// In a `clear` request, means that the sender is in another region. The sender notifies all other regions itself.
     package static let fromRegion = RequestFlags(rawValue: 1 << 29)
-    /// In a `readForUpdate` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting for the
-    /// key's update lock. An owner running an older version may grant the lock anyway.
+    /// In a `readForUpdate` request, means that the caller will not write the key afterwards. The owner therefore responds without waiting
+    /// for the key's update lock. An owner running an older version may grant the lock anyway.
     package static let readOnly = RequestFlags(rawValue: 1 << 30)
     /// All flags that this version knows.
     package static let all: RequestFlags = [

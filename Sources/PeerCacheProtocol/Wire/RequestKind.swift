@@ -18,7 +18,8 @@ package enum RequestKind: UInt32, Sendable {
     case clear = 7
     /// Returns the metadata of a key's entry, without reading or loading the value.
     case inspect = 8
-    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `SlotReportRequest`. The response is a `SlotReportResponse`.
+    /// Asks for a report on slots that the sender owns, is gaining or has lost. The payload is a `SlotReportRequest`. The response is a
+    /// `SlotReportResponse`.
     case slotReport = 9
     /// Fetches a transfer batch of some slots. The payload is a `Pull`, and the response is a `TransferBatch`.
     case pull = 10
@@ -37,7 +38,8 @@ package enum RequestKind: UInt32, Sendable {
     case removeOlder = 20
     /// Reads a key's entry and latest known stamp from its owner, without loading it.
     case readForUpdate = 24
-    /// Sets or removes a key, provided that it has not changed since the caller's `readForUpdate` request. The `tombstone` flag selects a removal.
+    /// Sets or removes a key, provided that it has not changed since the caller's `readForUpdate` request. The `tombstone` flag selects a
+    /// removal.
     case compareAndSet = 25
     /// Lists a cache's keys. The request and the response both carry a ``WireListing``.
     case listKeys = 26

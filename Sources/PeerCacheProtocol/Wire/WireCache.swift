@@ -1,4 +1,5 @@
-/// Describes a primary-backup cache in an `announceCaches` request. The description lets a peer store values for a cache it has not registered.
+/// Describes a primary-backup cache in an `announceCaches` request. The description lets a peer store values for a cache it has not
+/// registered.
 package struct WireCache: Hashable, Sendable {
     /// The cache's name, in UTF-8.
     package var name: [UInt8]
