@@ -6,8 +6,8 @@ internal import Foundation
 
 /// Decodes the value that starts at an offset in the input. It retains the input, because a `Decodable` type may keep its decoder.
 final class MessagePackDecoder: Decoder {
-    fileprivate let source: MessagePackSource
-    fileprivate let offset: Int
+    let source: MessagePackSource
+    let offset: Int
     private let parent: MessagePackDecoder?
     private let key: (any CodingKey)?
 
@@ -42,17 +42,17 @@ final class MessagePackDecoder: Decoder {
         self
     }
 
-    fileprivate func child(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
+    func child(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
         MessagePackDecoder(source, at: offset, parent: self, key: key)
     }
 
     // MARK: Values
 
-    fileprivate func item() throws -> (item: MessagePackSource.Item, next: Int) {
+    func item() throws -> (item: MessagePackSource.Item, next: Int) {
         try read { try source.item(at: offset) }
     }
 
-    fileprivate func read<Output>(_ body: () throws -> Output) throws -> Output {
+    func read<Output>(_ body: () throws -> Output) throws -> Output {
         try Self.read(path: codingPath, body)
     }
 
@@ -107,7 +107,7 @@ final class MessagePackDecoder: Decoder {
         }
     }
 
-    fileprivate func integer<Number: FixedWidthInteger>(_ type: Number.Type) throws -> Number {
+    func integer<Number: FixedWidthInteger>(_ type: Number.Type) throws -> Number {
         let item = try item().item
         let number: Number? =
             switch item {
@@ -128,7 +128,7 @@ final class MessagePackDecoder: Decoder {
         return number
     }
 
-    fileprivate func floating(_ type: Any.Type) throws -> Double {
+    func floating(_ type: Any.Type) throws -> Double {
         switch try item().item {
         case .unsigned(let value):
             Double(value)
@@ -145,11 +145,11 @@ final class MessagePackDecoder: Decoder {
 
     // MARK: Errors
 
-    fileprivate func corrupted(_ text: String) -> DecodingError {
+    func corrupted(_ text: String) -> DecodingError {
         .dataCorrupted(.init(codingPath: codingPath, debugDescription: text))
     }
 
-    fileprivate func mismatch(_ type: Any.Type, _ item: MessagePackSource.Item) -> DecodingError {
+    func mismatch(_ type: Any.Type, _ item: MessagePackSource.Item) -> DecodingError {
         let context = DecodingError.Context(codingPath: codingPath, debugDescription: "expected \(type), found \(item)")
         if case .null = item {
             return .valueNotFound(type, context)
@@ -196,166 +196,5 @@ extension MessagePackDecoder: SingleValueDecodingContainer {
 
     func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number {
         try integer(type)
-    }
-}
-
-/// An index of a map's keys and the offsets of their values.
-private struct MessagePackEntries {
-    /// Maps with at least this many keys use a hash table. With a linear search, a sender could slow down decoding by sending a huge map.
-    private static let hashingThreshold = 24
-
-    private(set) var all: [(name: Range<Int>, value: Int)] = []
-    private var byName: [String: Int] = [:]  // Never iterated, so its order does not matter.
-
-    mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
-        all.append((name, value))
-        if all.count == Self.hashingThreshold {
-            for entry in all {
-                index(entry, source)
-            }
-        }
-        if all.count > Self.hashingThreshold {
-            index((name, value), source)
-        }
-    }
-
-    private mutating func index(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
-        if let name = source.text(entry.name) {
-            byName[name] = byName[name] ?? entry.value
-        }
-    }
-
-    func value(of key: String, _ source: MessagePackSource) -> Int? {
-        if all.count >= Self.hashingThreshold {
-            return byName[key]
-        }
-        var key = key
-        return key.withUTF8 { key in all.first { $0.name.count == key.count && source.binary($0.name).elementsEqual(key) }?.value }
-    }
-}
-
-private struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
-    let decoder: MessagePackDecoder
-    let entries: MessagePackEntries
-    var codingPath: [any CodingKey] { decoder.codingPath }
-    var allKeys: [Key] { entries.all.compactMap { decoder.source.text($0.name).flatMap { Key(stringValue: $0) } } }
-
-    func contains(_ key: Key) -> Bool {
-        entries.value(of: key.stringValue, decoder.source) != nil
-    }
-
-    private func value(_ key: some CodingKey) throws -> MessagePackDecoder {
-        guard let offset = entries.value(of: key.stringValue, decoder.source) else {
-            throw DecodingError.keyNotFound(key, .init(codingPath: codingPath, debugDescription: "no value for \"\(key.stringValue)\""))
-        }
-        return decoder.child(offset, key)
-    }
-
-    func decodeNil(forKey key: Key) throws -> Bool {
-        try value(key).decodeNil()
-    }
-
-    func decode(_ type: Bool.Type, forKey key: Key) throws -> Bool {
-        try value(key).decode(type)
-    }
-
-    func decode(_ type: String.Type, forKey key: Key) throws -> String {
-        try value(key).decode(type)
-    }
-
-    func decode(_ type: Double.Type, forKey key: Key) throws -> Double {
-        try value(key).decode(type)
-    }
-
-    func decode(_ type: Float.Type, forKey key: Key) throws -> Float {
-        try value(key).decode(type)
-    }
-
-    func decode<Number: MessagePackInteger>(_ type: Number.Type, forKey key: Key) throws -> Number {
-        try value(key).decode(type)
-    }
-
-    func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
-        try value(key).decode(type)
-    }
-
-    func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) throws -> KeyedDecodingContainer<Nested> {
-        try value(key).container(keyedBy: type)
-    }
-
-    func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
-        try value(key).unkeyedContainer()
-    }
-
-    func superDecoder() throws -> any Decoder {
-        try value(MessagePackKey.super)
-    }
-
-    func superDecoder(forKey key: Key) throws -> any Decoder {
-        try value(key)
-    }
-}
-
-private struct MessagePackElements: UnkeyedDecodingContainer {
-    let decoder: MessagePackDecoder
-    let count: Int?
-    var offset: Int
-    var currentIndex = 0
-    var codingPath: [any CodingKey] { decoder.codingPath }
-    var isAtEnd: Bool { currentIndex >= count ?? 0 }
-
-    private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
-        let element = decoder.child(offset, MessagePackKey(intValue: currentIndex))
-        guard !isAtEnd else {
-            throw DecodingError.valueNotFound(
-                type,
-                .init(codingPath: element.codingPath, debugDescription: "The array has no more elements.")
-            )
-        }
-        let output = try body(element)
-        offset = try decoder.read { try decoder.source.end(of: offset) }
-        currentIndex += 1
-        return output
-    }
-
-    mutating func decodeNil() throws -> Bool {
-        guard !isAtEnd, decoder.child(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
-        return try next(Any?.self) { _ in true }
-    }
-
-    mutating func decode(_ type: Bool.Type) throws -> Bool {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func decode(_ type: String.Type) throws -> String {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func decode(_ type: Double.Type) throws -> Double {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func decode(_ type: Float.Type) throws -> Float {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        try next(type) { try $0.decode(type) }
-    }
-
-    mutating func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) throws -> KeyedDecodingContainer<Nested> {
-        try next([String: Any].self) { try $0.container(keyedBy: type) }
-    }
-
-    mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        try next([Any].self) { try $0.unkeyedContainer() }
-    }
-
-    mutating func superDecoder() throws -> any Decoder {
-        try next(Any.self) { $0 }
     }
 }

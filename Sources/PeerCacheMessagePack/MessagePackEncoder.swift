@@ -102,17 +102,17 @@ final class MessagePackEncoder: Encoder {
     }
 
     /// Appends an array element, or a map entry with the given key.
-    fileprivate func add(_ key: (any CodingKey)?, _ write: (MessagePackBuffer) -> Void) {
+    func add(_ key: (any CodingKey)?, _ write: (MessagePackBuffer) -> Void) {
         begin(key)
         write(buffer)
     }
 
-    fileprivate func add(_ value: some Encodable, _ key: (any CodingKey)?) throws {
+    func add(_ value: some Encodable, _ key: (any CodingKey)?) throws {
         begin(key)
         try Self.write(value, to: buffer, parent: self, key: key)
     }
 
-    fileprivate func addNestedContainer(_ key: (any CodingKey)?) -> MessagePackEncoder {
+    func addNestedContainer(_ key: (any CodingKey)?) -> MessagePackEncoder {
         begin(key)
         // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
         let isTooDeep = (try? nesting.check()) == nil
@@ -159,118 +159,5 @@ final class MessagePackEncoder: Encoder {
         if kind != .single {
             buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start)
         }
-    }
-}
-
-private struct MessagePackMap<Key: CodingKey>: KeyedEncodingContainerProtocol {
-    let encoder: MessagePackEncoder
-    var codingPath: [any CodingKey] { encoder.codingPath }
-
-    func encodeNil(forKey key: Key) {
-        encoder.add(key) { $0.writeNil() }
-    }
-
-    func encode(_ value: Bool, forKey key: Key) {
-        encoder.add(key) { $0.write(value) }
-    }
-
-    func encode(_ value: String, forKey key: Key) {
-        encoder.add(key) { $0.write(value) }
-    }
-
-    func encode(_ value: Double, forKey key: Key) {
-        encoder.add(key) { $0.write(value) }
-    }
-
-    func encode(_ value: Float, forKey key: Key) {
-        encoder.add(key) { $0.write(value) }
-    }
-
-    func encode(_ value: some MessagePackInteger, forKey key: Key) {
-        encoder.add(key) { $0.write(value) }
-    }
-
-    func encode(_ value: some Encodable, forKey key: Key) throws {
-        try encoder.add(value, key)
-    }
-
-    func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) -> KeyedEncodingContainer<Nested> {
-        encoder.addNestedContainer(key).container(keyedBy: type)
-    }
-
-    func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-        encoder.addNestedContainer(key).unkeyedContainer()
-    }
-
-    func superEncoder() -> any Encoder {
-        encoder.addNestedContainer(MessagePackKey.super)
-    }
-
-    func superEncoder(forKey key: Key) -> any Encoder {
-        encoder.addNestedContainer(key)
-    }
-}
-
-/// The container for arrays. It also serves as the single-value container, in which case the encoder writes no array header.
-private struct MessagePackArray: UnkeyedEncodingContainer, SingleValueEncodingContainer {
-    let encoder: MessagePackEncoder
-    var codingPath: [any CodingKey] { encoder.codingPath }
-    var count: Int { encoder.count }
-
-    func encodeNil() {
-        encoder.add(nil) { $0.writeNil() }
-    }
-
-    func encode(_ value: Bool) {
-        encoder.add(nil) { $0.write(value) }
-    }
-
-    func encode(_ value: String) {
-        encoder.add(nil) { $0.write(value) }
-    }
-
-    func encode(_ value: Double) {
-        encoder.add(nil) { $0.write(value) }
-    }
-
-    func encode(_ value: Float) {
-        encoder.add(nil) { $0.write(value) }
-    }
-
-    func encode(_ value: some MessagePackInteger) {
-        encoder.add(nil) { $0.write(value) }
-    }
-
-    func encode(_ value: some Encodable) throws {
-        try encoder.add(value, nil)
-    }
-
-    func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
-        encoder.addNestedContainer(nil).container(keyedBy: type)
-    }
-
-    func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
-        encoder.addNestedContainer(nil).unkeyedContainer()
-    }
-
-    func superEncoder() -> any Encoder {
-        encoder.addNestedContainer(nil)
-    }
-}
-
-/// A coding key for a plain string or an array index.
-struct MessagePackKey: CodingKey {
-    static let `super` = MessagePackKey(stringValue: "super")
-
-    var stringValue: String
-    var intValue: Int?
-
-    init(stringValue: String) {
-        self.stringValue = stringValue
-    }
-
-    init(intValue: Int) {
-        stringValue = "Index \(intValue)"
-        self.intValue = intValue
     }
 }

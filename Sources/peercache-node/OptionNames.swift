@@ -1,5 +1,4 @@
 #if Node
-import Logging
 import PeerCache
 
 /// Rewrites the library's messages to name command-line options and environment variables. Operators do not know the Swift properties.
@@ -55,34 +54,6 @@ enum OptionNames {
             settings.text(name).flatMap { message.firstRange(of: "\"\($0)\"") }.map { (name: name, position: $0.lowerBound) }
         }
         return mentions.min { $0.position < $1.position }?.name ?? (message.contains("trait") ? "tlsCertificate" : "tlsNames")
-    }
-}
-
-/// Applies ``OptionNames`` to the messages that the library logs.
-struct OptionNamingLogHandler: LogHandler {
-    var base: any LogHandler
-
-    var logLevel: Logger.Level {
-        get { base.logLevel }
-        set { base.logLevel = newValue }
-    }
-
-    var metadata: Logger.Metadata {
-        get { base.metadata }
-        set { base.metadata = newValue }
-    }
-
-    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-        get { base[metadataKey: key] }
-        set { base[metadataKey: key] = newValue }
-    }
-
-    func log(event: LogEvent) {
-        var event = event
-        if event.message.description.contains("`") {
-            event.message = "\(OptionNames.replacingProperties(in: event.message.description))"
-        }
-        base.log(event: event)
     }
 }
 #endif

@@ -1,5 +1,4 @@
 import ShopAPI
-import Synchronization
 
 /// Check (d) kills one instance under load. The survivors must keep serving reads and writes, and must have replicas of the killed
 /// instance's entries.
@@ -59,63 +58,5 @@ struct CheckKill: Check {
                 "readAgain": Double(reloaded), "readAgainShare": share, "noticedMilliseconds": detectionTime.milliseconds,
             ]
         )
-    }
-}
-
-/// Generates write load by saving products in a loop from several concurrent callers.
-private final class WriteLoad: Sendable {
-    private let ids: [Int]
-    private let state = Mutex((saved: 0, problems: [String](), isOver: false))
-    private static let callers = 16
-    private static let pause = Duration.milliseconds(5)
-
-    init(_ ids: [Int]) {
-        self.ids = ids
-    }
-
-    var saved: Int { state.withLock { $0.saved } }
-    var problems: [String] { state.withLock { $0.problems } }
-
-    func stop() {
-        state.withLock { $0.isOver = true }
-    }
-
-    /// Saves products until `stop` is called or the task is cancelled.
-    @concurrent func save(through shops: [ShopProcess]) async {
-        await withDiscardingTaskGroup { group in
-            for caller in 0..<Self.callers {
-                group.addTask {
-                    let client = ShopClient(shops[caller % shops.count])
-                    var index = caller
-                    while !self.state.withLock({ $0.isOver }), (try? await Task.sleep(for: Self.pause)) != nil {
-                        do {
-                            var product = try await client.storedProduct(self.ids[index % self.ids.count])
-                            product.stock += 1
-                            try await client.update(product)
-                            self.state.withLock { $0.saved += 1 }
-                        } catch {
-                            self.state.withLock { $0.problems.append("\(error)") }
-                        }
-                        index += Self.callers
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Helpers for checks that fill the cache and later count the products that had to be loaded from the database again.
-enum CachedProducts {
-    /// Loads every product into the cache and waits for it to be replicated.
-    static func fill(_ ids: ClosedRange<Int>, stage: CheckEnvironment, shops: [ShopProcess]) async throws {
-        let problems = await stage.read(Array(ids), from: shops)
-        if let first = problems.first {
-            throw CheckSetupError(description: "\(problems.count) products could not be preloaded: \(first)")
-        }
-        try await Task.sleep(for: .milliseconds(500))  // Replication finishes after the response has been sent.
-    }
-
-    static func readAgain(_ ids: [Int], before: [Int: Int], after: [Int: Int]) -> Int {
-        ids.filter { (after[$0] ?? 0) > (before[$0] ?? 0) }.count
     }
 }

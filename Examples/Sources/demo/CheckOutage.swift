@@ -1,5 +1,3 @@
-import Foundation
-
 /// Check (g) takes the database down for at least ten seconds. Cached products must still be served, even if they expire meanwhile.
 struct CheckOutage: Check {
     let letter = "g"
@@ -44,22 +42,5 @@ struct CheckOutage: Check {
                 + (after.first.map { "; after the outage: \($0)" } ?? ""),
             figures: ["products": Double(ids.count), "reads": Double(reads), "failedReads": Double(problems.count)]
         )
-    }
-}
-
-/// Simulates a database outage. The shops' queries fail for as long as a marker file exists next to the database.
-struct DatabaseOutage {
-    private let markerPath: String
-
-    /// Starts the outage for the database at `path`.
-    init(_ path: String) throws {
-        markerPath = path + ".down"
-        guard FileManager.default.createFile(atPath: markerPath, contents: nil) else {
-            throw CheckSetupError(description: "could not create \(markerPath)")
-        }
-    }
-
-    func end() {
-        try? FileManager.default.removeItem(atPath: markerPath)
     }
 }

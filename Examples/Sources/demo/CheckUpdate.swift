@@ -105,14 +105,3 @@ struct CheckUpdate: Check {
         return Propagation(staleFor: staleFor, delay: nil)
     }
 }
-
-extension Sequence {
-    /// Like `map`, but with an asynchronous transformation. The elements are processed sequentially.
-    func asyncMap<Result>(_ transform: (Element) async throws -> Result) async rethrows -> [Result] {
-        var results: [Result] = []
-        for element in self {
-            results.append(try await transform(element))
-        }
-        return results
-    }
-}

@@ -1,4 +1,3 @@
-import Foundation
 import NIOCore
 import ShopAPI
 
@@ -94,14 +93,4 @@ struct LiveTable {
         let padding = String(repeating: " ", count: max(0, width - text.count))
         return left ? text + padding : padding + text
     }
-}
-
-/// Formats a number with a fixed number of decimal places.
-func decimal(_ value: Double, _ decimals: Int) -> String {
-    String(format: "%.\(decimals)f", value)
-}
-
-extension Duration {
-    /// This duration as a number of milliseconds.
-    var milliseconds: Double { self / .milliseconds(1) }
 }

@@ -100,7 +100,7 @@ package final class AdminServer: Sendable {
 
     /// Starts a task that responds to a request. The response is passed to `send` exactly once, on any thread. After writing the response,
     /// the caller must call ``responseWasSent(to:)``.
-    fileprivate func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
+    func handleRequest(_ request: AdminRequest, to channel: any Channel, _ send: @escaping @Sendable (AdminResponse) -> Void) {
         state.withLock { _ = $0.responding.insert(ObjectIdentifier(channel)) }
         // The task runs off the event loops, so that it does not delay cache requests.
         let started = tasks.start { [router] in send(await router.respond(request)) }
@@ -110,7 +110,7 @@ package final class AdminServer: Sendable {
     }
 
     /// Records that the entire response has been written to the socket.
-    fileprivate func responseWasSent(to channel: any Channel) {
+    func responseWasSent(to channel: any Channel) {
         state.withLock { _ = $0.responding.remove(ObjectIdentifier(channel)) }
     }
 
@@ -126,118 +126,6 @@ package final class AdminServer: Sendable {
         }
         if let listener {
             _ = await listener.eventLoop.perform { listener.close(promise: nil) }
-        }
-    }
-}
-
-/// Enforces the request size limit. It precedes the HTTP decoder in the pipeline, because the decoder buffers input until a line ends.
-private final class RequestLimit: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    typealias InboundOut = ByteBuffer
-    private var bytes = 0
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let wasOverLimit = bytes > AdminServer.requestBytesMax
-        bytes += unwrapInboundIn(data).readableBytes
-        if wasOverLimit {
-            return
-        }
-        if bytes > AdminServer.requestBytesMax {
-            return context.fireErrorCaught(RequestTooLong())
-        }
-        context.fireChannelRead(data)
-    }
-}
-
-private struct RequestTooLong: Error {}
-
-/// The handler for one connection. It reads a single request, writes the response and closes the connection.
-private final class AdminHandler: ChannelInboundHandler {
-    typealias InboundIn = HTTPServerRequestPart
-    typealias OutboundOut = HTTPServerResponsePart
-
-    private let server: AdminServer
-    private var head: HTTPRequestHead?
-    private var body: [UInt8] = []
-    private var isRequestComplete = false
-    private var timeout: Scheduled<Void>?
-
-    init(server: AdminServer) {
-        self.server = server
-    }
-
-    func handlerAdded(context: ChannelHandlerContext) {
-        scheduleTimeout(context, AdminServer.requestTimeout)
-    }
-
-    private func scheduleTimeout(_ context: ChannelHandlerContext, _ time: TimeAmount) {
-        timeout?.cancel()
-        let channel = context.channel
-        timeout = context.eventLoop.scheduleTask(in: time) { channel.close(promise: nil) }
-    }
-
-    func channelInactive(context: ChannelHandlerContext) {
-        timeout?.cancel()
-        context.fireChannelInactive()
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        if isRequestComplete {
-            return
-        }
-        switch unwrapInboundIn(data) {
-        case .head(let head):
-            if self.head == nil {
-                self.head = head
-            }
-        case .body(let bytes):
-            body.append(contentsOf: bytes.readableBytesView)
-        case .end:
-            guard let head else { return }
-            isRequestComplete = true
-            timeout?.cancel()  // The timeout does not cover the time that the peer takes to respond.
-            let loop = context.eventLoop
-            let bound = NIOLoopBound((self, context), eventLoop: loop)
-            server.handleRequest(AdminRequest(head, body: body), to: context.channel) { response in
-                loop.execute {
-                    let (handler, context) = bound.value
-                    handler.write(response, isHead: head.method == .HEAD, context)
-                }
-            }
-        }
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard !isRequestComplete, error is RequestTooLong || error is HTTPParserError else {
-            return context.close(promise: nil)
-        }
-        isRequestComplete = true
-        let isTooLong = error is RequestTooLong
-        let response = AdminResponse.text(
-            isTooLong ? .payloadTooLarge : .badRequest,
-            isTooLong ? "The request exceeds \(AdminServer.requestBytesMax) bytes." : "Malformed HTTP request."
-        )
-        write(response, isHead: false, context)
-    }
-
-    private func write(_ response: AdminResponse, isHead: Bool, _ context: ChannelHandlerContext) {
-        guard context.channel.isActive else { return }
-        scheduleTimeout(context, AdminServer.responseTimeout)
-        var headers = HTTPHeaders(response.headers)
-        headers.add(name: "Content-Type", value: response.contentType)
-        headers.add(name: "Content-Length", value: "\(response.body.readableBytes)")
-        headers.add(name: "Cache-Control", value: "no-store")
-        headers.add(name: "X-Content-Type-Options", value: "nosniff")
-        headers.add(name: "Connection", value: "close")
-        context.write(wrapOutboundOut(.head(HTTPResponseHead(version: .http1_1, status: response.status, headers: headers))), promise: nil)
-        if !isHead {
-            context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil)
-        }
-        // Close only our output and let the client close the connection. A full close could make a client that is still sending its request
-        // lose the response.
-        context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [server, channel = context.channel] _ in
-            server.responseWasSent(to: channel)
-            channel.close(mode: .output, promise: nil)
         }
     }
 }

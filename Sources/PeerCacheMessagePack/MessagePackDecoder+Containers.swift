@@ -1,0 +1,125 @@
+struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
+    let decoder: MessagePackDecoder
+    let entries: MessagePackEntries
+    var codingPath: [any CodingKey] { decoder.codingPath }
+    var allKeys: [Key] { entries.all.compactMap { decoder.source.text($0.name).flatMap { Key(stringValue: $0) } } }
+
+    func contains(_ key: Key) -> Bool {
+        entries.value(of: key.stringValue, decoder.source) != nil
+    }
+
+    private func value(_ key: some CodingKey) throws -> MessagePackDecoder {
+        guard let offset = entries.value(of: key.stringValue, decoder.source) else {
+            throw DecodingError.keyNotFound(key, .init(codingPath: codingPath, debugDescription: "no value for \"\(key.stringValue)\""))
+        }
+        return decoder.child(offset, key)
+    }
+
+    func decodeNil(forKey key: Key) throws -> Bool {
+        try value(key).decodeNil()
+    }
+
+    func decode(_ type: Bool.Type, forKey key: Key) throws -> Bool {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: String.Type, forKey key: Key) throws -> String {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: Double.Type, forKey key: Key) throws -> Double {
+        try value(key).decode(type)
+    }
+
+    func decode(_ type: Float.Type, forKey key: Key) throws -> Float {
+        try value(key).decode(type)
+    }
+
+    func decode<Number: MessagePackInteger>(_ type: Number.Type, forKey key: Key) throws -> Number {
+        try value(key).decode(type)
+    }
+
+    func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
+        try value(key).decode(type)
+    }
+
+    func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type, forKey key: Key) throws -> KeyedDecodingContainer<Nested> {
+        try value(key).container(keyedBy: type)
+    }
+
+    func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
+        try value(key).unkeyedContainer()
+    }
+
+    func superDecoder() throws -> any Decoder {
+        try value(MessagePackKey.super)
+    }
+
+    func superDecoder(forKey key: Key) throws -> any Decoder {
+        try value(key)
+    }
+}
+
+struct MessagePackElements: UnkeyedDecodingContainer {
+    let decoder: MessagePackDecoder
+    let count: Int?
+    var offset: Int
+    var currentIndex = 0
+    var codingPath: [any CodingKey] { decoder.codingPath }
+    var isAtEnd: Bool { currentIndex >= count ?? 0 }
+
+    private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
+        let element = decoder.child(offset, MessagePackKey(intValue: currentIndex))
+        guard !isAtEnd else {
+            throw DecodingError.valueNotFound(
+                type,
+                .init(codingPath: element.codingPath, debugDescription: "The array has no more elements.")
+            )
+        }
+        let output = try body(element)
+        offset = try decoder.read { try decoder.source.end(of: offset) }
+        currentIndex += 1
+        return output
+    }
+
+    mutating func decodeNil() throws -> Bool {
+        guard !isAtEnd, decoder.child(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
+        return try next(Any?.self) { _ in true }
+    }
+
+    mutating func decode(_ type: Bool.Type) throws -> Bool {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: String.Type) throws -> String {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: Double.Type) throws -> Double {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode(_ type: Float.Type) throws -> Float {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode<Number: MessagePackInteger>(_ type: Number.Type) throws -> Number {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
+        try next(type) { try $0.decode(type) }
+    }
+
+    mutating func nestedContainer<Nested: CodingKey>(keyedBy type: Nested.Type) throws -> KeyedDecodingContainer<Nested> {
+        try next([String: Any].self) { try $0.container(keyedBy: type) }
+    }
+
+    mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
+        try next([Any].self) { try $0.unkeyedContainer() }
+    }
+
+    mutating func superDecoder() throws -> any Decoder {
+        try next(Any.self) { $0 }
+    }
+}
