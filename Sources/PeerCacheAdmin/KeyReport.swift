@@ -2,6 +2,7 @@ package import PeerCacheProtocol
 
 /// The result of a lookup on the key page. Its properties mirror those of the public `KeyExplanation`.
 package struct KeyReport: Sendable {
+    /// The last write of the key, or the reason why its value was lost.
     package struct Event: Sendable {
         package var loss: WireMiss?
         package var millisecondsAgo: Int64?

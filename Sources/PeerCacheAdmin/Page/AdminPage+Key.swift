@@ -1,95 +1,123 @@
 internal import PeerCacheCore
 internal import PeerCacheProtocol
 
+/// The page on which an operator looks up a key.
 extension AdminPage {
     /// Renders the lookup form, followed by the result of the submitted lookup if there is one.
     func key(_ input: KeyLookupForm, caches names: [String], _ lookup: Result<KeyReport, KeyLookupError>?) -> HTML {
-        let options = names.map { "<option\($0 == input.cache ? " selected" : HTML.none)>\($0)</option>" as HTML }
-        let forms = KeyLookupForm.Format.allCases.map {
-            "<option\($0 == input.format ? " selected" : HTML.none)>\($0.rawValue)</option>" as HTML
-        }
+        let cacheOptions = options(names, selected: input.cache)
+        let formatOptions = options(KeyLookupForm.Format.allCases.map(\.rawValue), selected: input.format.rawValue)
         let result: HTML =
             switch lookup {
             case nil:
                 .none
             case .success(let report):
-                explanation(report, input)
+                explanation(of: report, for: input)
             case .failure(let error):
-                .finding(.wrong("Lookup failed", "", remedy: error.message))
+                .finding(.wrong(title: "Lookup failed", detail: "", remedy: error.message))
             }
         return """
             <section><h2>Find a key <small>shows its owner and age, but not its value; no loader runs</small></h2>
-            <form method="post" action="/key"><label>Cache<select name="cache" required>\(options)</select></label>
-            <label>Key type<select name="form">\(forms)</select></label>
-            <label>Key<input name="key" value="\(input.key)" required autofocus autocomplete="off" spellcheck="false" maxlength="1024"></label>
+            <form method="post" action="/key"><label>Cache<select name="cache" required>\(cacheOptions)</select></label>
+            <label>Key type<select name="form">\(formatOptions)</select></label>
+            <label>Key<input name="key" value="\(input.key)" required autofocus autocomplete="off" spellcheck="false" \
+            maxlength="1024"></label>
             <button>Find</button></form></section>\(result)
             """
     }
 
-    private func explanation(_ report: KeyReport, _ input: KeyLookupForm) -> HTML {
-        func peer(_ id: String) -> HTML {
-            let title = status.members.first { $0.id == id }?.title ?? id
-            return "<a href=\"/peers/\(id)\">\(HTML.name(title))</a>\(id == status.me ? " (this peer)" : HTML.none)"
-        }
-        func joined(_ ids: some Sequence<String>) -> HTML {
-            ids.enumerated().reduce(HTML.none) { $0 + ($1.offset == 0 ? .none : ", ") + peer($1.element) }
-        }
-        let responderNote: HTML =
-            report.answeredBy == report.owner
-            ? .none : report.answeredBy.map { "; the owner is not responding, so \(peer($0)) answered" } ?? "; no replica responded"
-        var fields: [(String, HTML)] = [
-            ("Value", report.isStored ? "cached\(responderNote)" : "not cached\(responderNote)"),
-            ("Owner", report.owner.map(peer) ?? "none, because no peer owns any slots"),
-            ("Other replicas", report.replicas.count > 1 ? joined(report.replicas.dropFirst()) : "none"),
-        ]
+    private func options(_ names: [String], selected: String) -> [HTML] {
+        names.map { name in "<option\(HTML.attribute("selected", if: name == selected))>\(name)</option>" }
+    }
+
+    private func explanation(of report: KeyReport, for input: KeyLookupForm) -> HTML {
+        var fields = FieldList()
+        let presence: HTML = report.isStored ? "cached" : "not cached"
+        fields.add("Value", presence + responderNote(for: report))
+        fields.add("Owner", report.owner.map(link(toPeer:)) ?? "none, because no peer owns any slots")
+
+        let otherReplicas = report.replicas.dropFirst().map(link(toPeer:))
+        fields.add("Other replicas", otherReplicas.isEmpty ? "none" : .joined(otherReplicas, separator: ", "))
         if let event = report.lastEvent {
-            fields.append((report.isStored ? "Written" : "Miss reason", displayText(event, peer)))
+            fields.add(report.isStored ? "Written" : "Miss reason", description(of: event))
         }
         if let reason = report.dropReason {
-            fields.append(("Drop reason", "<code>\(reason)</code>"))
+            fields.add("Drop reason", "<code>\(reason)</code>")
         }
         if report.isStored {
-            fields.append(
-                ("Expires", "\(report.ttlLeftMilliseconds.map { "in " + NumberFormat.span(seconds: Int($0 / 1000)) } ?? "never")")
-            )
-            fields.append(("Stamp", "<code>\(report.stamp ?? "")</code>"))
+            fields.add("Expires", text: report.expiryText)
+            fields.add("Stamp", "<code>\(report.stamp ?? "")</code>")
         }
-        fields.append(("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process"))
-        if let last = report.lastRead {
-            fields.append(("Last read here", "\(last.displayText)"))
+        fields.add("Near-cache entry", report.hasNearCopy ? "in this process" : "none in this process")
+        if let source = report.lastRead {
+            fields.add("Last read here", text: source.displayText)
         }
-        fields.append(("Slot", "\(report.slot) of \(Slot.count)"))
+        fields.add("Slot", "\(report.slot) of \(Slot.count)")
+
+        // The router clears the key if it is secret.
+        let title = input.key.isEmpty ? "The key" : input.key
         return """
-            <section><h2><code>\(HTML.name(input.key.isEmpty ? "The key" : input.key))</code> <small>in \(HTML.name(input.cache))</small></h2>
-            <dl>\(fields.map { "<dt>\($0.0)</dt><dd>\($0.1)</dd>" as HTML })</dl></section>
+            <section><h2><code>\(HTML.name(title))</code> <small>in \(HTML.name(input.cache))</small></h2>
+            \(fields.html)</section>
             """
     }
 
-    private func displayText(_ event: KeyReport.Event, _ peer: (String) -> HTML) -> HTML {
-        let reason: HTML =
-            switch event.loss {
-            case nil:
-                .none
-            case .neverHeld?:
-                "the owner has no record of it"
-            case .expired?:
-                "it expired"
-            case .evicted?:
-                "it was evicted because memory was full"
-            case .removed?:
-                "it was removed"
-            case .removedByTag?:
-                "it was removed by tag"
-            case .undecodable?:
-                "it could not be decoded"
-            case .ownerLost?:
-                "all of its replicas died"
-            }
-        let age: HTML =
-            event.millisecondsAgo.map {
-                "\(event.loss == nil ? "" : ", ")\(NumberFormat.duration(nanoseconds: Double(max(0, $0)) * 1_000_000)) ago"
-            } ?? .none
-        return reason + age + (event.peer.map { " via \(peer($0))" } ?? .none)
+    /// Says which peer answered the lookup, unless it was the owner.
+    private func responderNote(for report: KeyReport) -> HTML {
+        if report.answeredBy == report.owner {
+            return .none
+        }
+        guard let responder = report.answeredBy else {
+            return "; no replica responded"
+        }
+        return "; the owner is not responding, so \(link(toPeer: responder)) answered"
+    }
+
+    private func description(of event: KeyReport.Event) -> HTML {
+        var parts: [HTML] = []
+        if let loss = event.loss {
+            parts.append("\(loss.displayText)")
+        }
+        if let milliseconds = event.millisecondsAgo {
+            parts.append("\(NumberFormat.duration(milliseconds: Double(max(0, milliseconds)))) ago")
+        }
+        let description = HTML.joined(parts, separator: ", ")
+        guard let peer = event.peer else { return description }
+        return "\(description) via \(link(toPeer: peer))"
+    }
+
+    private func link(toPeer id: String) -> HTML {
+        let member = status.members.first { $0.id == id }
+        let link = HTML.peerLink(id: id, title: member?.title ?? id)
+        return id == status.me ? "\(link) (this peer)" : link
+    }
+}
+
+extension KeyReport {
+    fileprivate var expiryText: String {
+        guard let ttlLeftMilliseconds else { return "never" }
+        return "in \(NumberFormat.span(seconds: Int(ttlLeftMilliseconds / 1000)))"
+    }
+}
+
+extension WireMiss {
+    fileprivate var displayText: String {
+        switch self {
+        case .neverHeld:
+            "the owner has no record of it"
+        case .expired:
+            "it expired"
+        case .evicted:
+            "it was evicted because memory was full"
+        case .removed:
+            "it was removed"
+        case .removedByTag:
+            "it was removed by tag"
+        case .undecodable:
+            "it could not be decoded"
+        case .ownerLost:
+            "all of its replicas died"
+        }
     }
 }
 

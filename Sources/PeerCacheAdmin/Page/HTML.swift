@@ -10,22 +10,20 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
         text = stringInterpolation.text
     }
 
-    /// Wraps text without escaping it. Use this only for literals in this library's source code.
-    init(trusted text: StaticString) {
-        self.text = text.description
-    }
-
     private init(text: String) {
         self.text = text
     }
 
     static let none: HTML = ""
+    private static let replacementCharacter = "\u{FFFD}"
 
     struct StringInterpolation: StringInterpolationProtocol {
+        private static let typicalInterpolationBytes = 16
+
         fileprivate var text = ""
 
         init(literalCapacity: Int, interpolationCount: Int) {
-            text.reserveCapacity(literalCapacity + interpolationCount * 16)
+            text.reserveCapacity(literalCapacity + interpolationCount * Self.typicalInterpolationBytes)
         }
 
         mutating func appendLiteral(_ literal: String) {
@@ -55,24 +53,35 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
         HTML(text: left.text + right.text)
     }
 
+    static func joined(_ parts: [HTML], separator: HTML) -> HTML {
+        HTML(text: parts.map(\.text).joined(separator: separator.text))
+    }
+
+    /// Returns this fragment if the condition holds, and otherwise an empty one.
+    func only(if condition: Bool) -> HTML {
+        condition ? self : .none
+    }
+
     /// Escapes text for element content and quoted attributes. Control characters are replaced with U+FFFD. Bidirectional formatting
     /// characters are replaced too, because they would change the direction of the surrounding text.
     static func escaped(_ text: String) -> String {
         var escaped = ""
         for scalar in text.unicodeScalars {
-            switch scalar.value {
-            case 0x26:
+            switch scalar {
+            case "&":
                 escaped += "&amp;"
-            case 0x3C:
+            case "<":
                 escaped += "&lt;"
-            case 0x3E:
+            case ">":
                 escaped += "&gt;"
-            case 0x22:
+            case "\"":
                 escaped += "&quot;"
-            case 0x27:
+            case "'":
                 escaped += "&#39;"
-            case 0..<0x20, 0x7F..<0xA0, 0x200E, 0x200F, 0x202A...0x202E, 0x2066...0x2069:
-                escaped += "\u{FFFD}"
+            case "\u{0}"..."\u{1F}", "\u{7F}"..."\u{9F}":  // Control characters.
+                escaped += replacementCharacter
+            case "\u{200E}", "\u{200F}", "\u{202A}"..."\u{202E}", "\u{2066}"..."\u{2069}":  // Bidirectional formatting characters.
+                escaped += replacementCharacter
             default:
                 escaped.unicodeScalars.append(scalar)
             }
@@ -80,14 +89,19 @@ struct HTML: Sendable, ExpressibleByStringInterpolation {
         return escaped
     }
 
+    /// Escapes every byte except the unreserved characters of a URL (RFC 3986, section 2.3).
     static func percentEncoded(_ text: String) -> String {
-        text.utf8.reduce(into: "") { path, byte in
-            switch byte {
-            case 0x30...0x39, 0x41...0x5A, 0x61...0x7A, 0x2D, 0x2E, 0x5F, 0x7E:
-                path.unicodeScalars.append(Unicode.Scalar(byte))
+        var encoded = ""
+        for byte in text.utf8 {
+            let scalar = Unicode.Scalar(byte)
+            switch scalar {
+            case "0"..."9", "A"..."Z", "a"..."z", "-", ".", "_", "~":
+                encoded.unicodeScalars.append(scalar)
             default:
-                path += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
+                let digits = String(byte, radix: 16, uppercase: true)
+                encoded += digits.count == 1 ? "%0\(digits)" : "%\(digits)"
             }
         }
+        return encoded
     }
 }

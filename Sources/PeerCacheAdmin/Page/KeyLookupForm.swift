@@ -21,22 +21,44 @@ struct KeyLookupForm: Sendable, Hashable {
     var bytes: [UInt8]? {
         switch format {
         case .text:
-            return Array(key.utf8)
+            Array(key.utf8)
         case .integer:
-            let digits = key.filter { !$0.isWhitespace }
-            // A number above `Int64.max` can only be a `UInt64`.
-            return (Int64(digits).map(UInt64.init(bitPattern:)) ?? UInt64(digits)).map { withUnsafeBytes(of: $0.bigEndian, Array.init) }
+            integerBytes
         case .uuid:
-            return UUID(uuidString: key.filter { !$0.isWhitespace }).map { withUnsafeBytes(of: $0.uuid, Array.init) }
+            uuidBytes
         case .hexadecimal:
-            var digits = Array(key.utf8.filter { $0 != 0x20 })
-            if digits.starts(with: Array("0x".utf8)) {
-                digits.removeFirst(2)
-            }
-            guard digits.count.isMultiple(of: 2), digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }) else { return nil }
-            return stride(from: 0, to: digits.count, by: 2).compactMap {
-                UInt8(String(decoding: digits[$0..<$0 + 2], as: UTF8.self), radix: 16)
-            }
+            hexadecimalBytes
+        }
+    }
+
+    private var keyWithoutWhitespace: String { key.filter { !$0.isWhitespace } }
+
+    private var integerBytes: [UInt8]? {
+        let digits = keyWithoutWhitespace
+        if let signed = Int64(digits) {
+            return withUnsafeBytes(of: signed.bigEndian, Array.init)
+        }
+        // A number above `Int64.max` can only be a `UInt64`.
+        guard let unsigned = UInt64(digits) else { return nil }
+        return withUnsafeBytes(of: unsigned.bigEndian, Array.init)
+    }
+
+    private var uuidBytes: [UInt8]? {
+        guard let uuid = UUID(uuidString: keyWithoutWhitespace) else { return nil }
+        return withUnsafeBytes(of: uuid.uuid, Array.init)
+    }
+
+    private var hexadecimalBytes: [UInt8]? {
+        var digits = key.utf8.filter { $0 != UInt8(ascii: " ") }
+        if digits.starts(with: "0x".utf8) {
+            digits.removeFirst(2)
+        }
+        let isHexadecimal = digits.allSatisfy { Character(Unicode.Scalar($0)).isHexDigit }
+        guard isHexadecimal, digits.count.isMultiple(of: 2) else { return nil }
+
+        return stride(from: 0, to: digits.count, by: 2).compactMap { start in
+            let pair = String(decoding: digits[start...].prefix(2), as: UTF8.self)
+            return UInt8(pair, radix: 16)
         }
     }
 }

@@ -1,34 +1,57 @@
 internal import PeerCacheMembership
 
+/// Describes a member's state for the findings and the pages.
 extension ClusterStatus.Member {
+    /// The event-loop delay, in milliseconds, above which a process counts as stalled. Membership uses the same threshold.
+    private static let loopDelayMax = 200.0
+
+    var isStalled: Bool {
+        guard let loopDelay = reported?.loopDelay else { return false }
+        return loopDelay > Self.loopDelayMax
+    }
+
+    /// The reasons why the member is not ready. This is empty if it is ready or did not report its status.
+    var unreadyReasons: [String] { reported?.reasons ?? [] }
+
+    var causeText: String {
+        guard let cause else { return "dead" }
+        return "\(cause)"
+    }
+
+    var timeSinceDeparture: String { NumberFormat.span(seconds: secondsSinceDeparture ?? 0) }
+
+    /// The severity of the member's state, which determines the colour of its card.
     var level: Finding.Level {
-        if status == .dead || (reported?.loopDelay ?? 0) > ClusterStatus.loopDelayMax {
+        if status == .dead || isStalled {
             return .wrong
         }
-        if status != .alive || reported?.reasons.isEmpty == false {
+        guard status == .alive, let reported, reported.reasons.isEmpty else {
             return .moving
         }
-        return reported == nil ? .moving : .good
+        return .good
     }
 
     /// A summary of the member's state in two or three words.
     var statusSummary: String {
         switch status {
         case .dead:
-            return "\(cause.map { "\($0)" } ?? "dead") \(NumberFormat.span(seconds: secondsSinceDeparture ?? 0)) ago"
+            "\(causeText) \(timeSinceDeparture) ago"
         case .suspect:
-            return "not responding"
+            "not responding"
         case .leaving:
-            return "leaving"
+            "leaving"
         case .left:
-            return "left"
+            "left"
         case .alive:
-            break
+            aliveSummary
         }
+    }
+
+    private var aliveSummary: String {
         guard let reported else {
             return "no status"
         }
-        if (reported.loopDelay ?? 0) > ClusterStatus.loopDelayMax {
+        if isStalled {
             return "slow to respond"
         }
         if reported.unsettled > 0 {
@@ -37,6 +60,9 @@ extension ClusterStatus.Member {
         if !reported.reasons.isEmpty {
             return "not ready"
         }
-        return zone.isEmpty ? "up \(NumberFormat.span(seconds: uptimeSeconds ?? reported.seconds))" : zone
+        if !zone.isEmpty {
+            return zone
+        }
+        return "up \(NumberFormat.span(seconds: uptimeSeconds ?? reported.seconds))"
     }
 }

@@ -1,7 +1,15 @@
 /// Formats numbers for the admin pages, with at most three digits followed by a unit.
 enum NumberFormat {
+    /// The text for a value that was not measured.
+    static let unknown = "–"
+
+    /// The smallest value that rounds to four digits, and therefore needs the next larger unit.
+    private static let nextUnitThreshold = 999.5
+    /// The limit for percentages, so that the counts of another peer cannot overflow an `Int`.
+    private static let percentageMax = 1_000_000.0
+
     static func count(_ value: Double) -> String {
-        scaled(value, 1000, ["", "k", "M", "G", "T"])
+        scaled(value, by: 1000, units: ["", "k", "M", "G", "T"])
     }
 
     static func count(_ value: Int) -> String {
@@ -9,77 +17,111 @@ enum NumberFormat {
     }
 
     static func bytes(_ value: Int) -> String {
-        scaled(Double(value), 1024, [" B", " KiB", " MiB", " GiB", " TiB"])
+        scaled(Double(value), by: 1024, units: [" B", " KiB", " MiB", " GiB", " TiB"])
     }
 
-    static func perSecond(_ count: UInt64, _ seconds: Double) -> String {
-        self.count(Double(count) / max(1, seconds)) + "/s"
+    static func rate(_ perSecond: Double) -> String {
+        count(perSecond) + "/s"
     }
 
     /// Formats a duration, or returns a dash if nothing was measured.
     static func duration(nanoseconds: Double?) -> String {
         guard let nanoseconds else {
-            return "–"
+            return unknown
         }
-        if nanoseconds < 999_500 {
-            return digits(nanoseconds / 1000) + " µs"
+        if nanoseconds < nextUnitThreshold * 1e3 {
+            return rounded(nanoseconds / 1e3) + " µs"
         }
-        if nanoseconds < 999_500_000 {
-            return digits(nanoseconds / 1_000_000) + " ms"
+        if nanoseconds < nextUnitThreshold * 1e6 {
+            return rounded(nanoseconds / 1e6) + " ms"
         }
-        return digits(nanoseconds / 1_000_000_000) + " s"
+        return rounded(nanoseconds / 1e9) + " s"
+    }
+
+    static func duration(milliseconds: Double) -> String {
+        duration(nanoseconds: milliseconds * 1e6)
+    }
+
+    static func duration(seconds: Double) -> String {
+        duration(nanoseconds: seconds * 1e9)
     }
 
     /// Formats `part` as a percentage of `whole`. Values close to 0 % or 100 % are never rounded to exactly 0 % or 100 %.
     static func percent(_ part: Double, of whole: Double) -> String {
         guard whole > 0, part >= 0 else {
-            return "–"
+            return unknown
         }
-        let percentage = min(100 * part / whole, 1_000_000)
+        let percentage = min(100 * part / whole, percentageMax)
         if percentage > 99.9, percentage < 100 {
             return ">99.9 %"
         }
         if percentage > 0, percentage < 0.1 {
             return "<0.1 %"
         }
-        let isRounded = percentage >= 99.95 || percentage < 0.05 || percentage >= 10 && percentage < 90
-        return (isRounded ? "\(Int(percentage.rounded()))" : fixed(percentage, 1)) + " %"
-    }
-
-    static func span(seconds: Int) -> String {
-        switch seconds {
-        case ..<120:
-            "\(max(0, seconds)) s"
-        case ..<7200:
-            "\(seconds / 60) min"
-        case ..<172_800:
-            "\(seconds / 3600) h"
+        // A tenth of a percent matters only near the ends of the range.
+        switch percentage {
+        case 0, 10..<90, 100...:
+            return "\(Int(percentage.rounded())) %"
         default:
-            "\(seconds / 86_400) d"
+            return fixed(percentage, places: 1) + " %"
         }
     }
 
-    private static func scaled(_ value: Double, _ step: Double, _ units: [String]) -> String {
+    /// Formats a long duration in the largest unit of which it has at least two.
+    static func span(seconds: Int) -> String {
+        let minute = 60
+        let hour = 60 * minute
+        let day = 24 * hour
+        switch seconds {
+        case ..<(2 * minute):
+            return "\(max(0, seconds)) s"
+        case ..<(2 * hour):
+            return "\(seconds / minute) min"
+        case ..<(2 * day):
+            return "\(seconds / hour) h"
+        default:
+            return "\(seconds / day) d"
+        }
+    }
+
+    private static func scaled(_ value: Double, by step: Double, units: [String]) -> String {
         var value = max(0, value)
-        var unit = 0
-        while value >= 999.5, unit + 1 < units.count {
-            value = value / step
-            unit = unit + 1
+        var unitIndex = 0
+        while value >= nextUnitThreshold, unitIndex + 1 < units.count {
+            value /= step
+            unitIndex += 1
         }
-        return (unit == 0 && value == value.rounded() ? "\(Int(value))" : digits(value)) + units[unit]
+        if unitIndex == 0, value == value.rounded() {
+            return "\(Int(value))" + units[unitIndex]
+        }
+        return rounded(value) + units[unitIndex]
     }
 
-    private static func digits(_ value: Double) -> String {
-        fixed(value, value < 9.95 ? (value < 0.095 ? 2 : 1) : 0)
+    /// Uses two decimal places for values that round to less than 0.1, one for values that round to less than 10, and otherwise none.
+    private static func rounded(_ value: Double) -> String {
+        switch value {
+        case ..<0.095:
+            fixed(value, places: 2)
+        case ..<9.95:
+            fixed(value, places: 1)
+        default:
+            fixed(value, places: 0)
+        }
     }
 
-    private static func fixed(_ value: Double, _ places: Int) -> String {
-        let steps = [1, 10, 100][places]
+    /// Formats a value with up to two decimal places. A fraction of ".0" is left out.
+    private static func fixed(_ value: Double, places: Int) -> String {
+        let scale = [1, 10, 100][places]
         // Numbers reported by other peers are arbitrary and may not fit in an `Int`.
-        guard let parts = Int(exactly: (value * Double(steps)).rounded(.toNearestOrEven)) else {
+        guard let scaled = Int(exactly: (value * Double(scale)).rounded(.toNearestOrEven)) else {
             return "\(value)"
         }
-        let fraction = String(steps + parts % steps).dropFirst()
-        return fraction.isEmpty || fraction == "0" ? "\(parts / steps)" : "\(parts / steps).\(fraction)"
+        let whole = scaled / scale
+        // Adding the scale and dropping its leading "1" pads the fraction with zeros.
+        let fraction = String(scale + scaled % scale).dropFirst()
+        if fraction.isEmpty || fraction == "0" {
+            return "\(whole)"
+        }
+        return "\(whole).\(fraction)"
     }
 }

@@ -31,7 +31,7 @@ struct AdminAccessControl: Sendable {
         return .text(
             .unauthorized,
             "Send the admin token as a Bearer token, or as the password with any user name.",
-            headers: [("WWW-Authenticate", "Basic realm=\"PeerCache\", charset=\"UTF-8\"")]
+            headers: ["WWW-Authenticate": "Basic realm=\"PeerCache\", charset=\"UTF-8\""]
         )
     }
 
@@ -39,36 +39,50 @@ struct AdminAccessControl: Sendable {
     private static func isAddressOrLocalhost(_ host: String) -> Bool {
         if host.hasPrefix("[") {
             guard let end = host.firstIndex(of: "]") else { return false }
-            return isAddress(String(host[host.index(after: host.startIndex)..<end])) && isPort(host[host.index(after: end)...])
+            let address = host[..<end].dropFirst()
+            let rest = host[end...].dropFirst()
+            return isAddress(String(address)) && isOptionalPort(rest)
         }
         let name = host.prefix { $0 != ":" }
-        return (name.lowercased() == "localhost" || isAddress(String(name))) && isPort(host[name.endIndex...])
+        let rest = host[name.endIndex...]
+        guard isOptionalPort(rest) else { return false }
+        return name.lowercased() == "localhost" || isAddress(String(name))
     }
 
     private static func isAddress(_ text: String) -> Bool {
         (try? SocketAddress(ipAddress: text, port: 0)) != nil
     }
 
-    private static func isPort(_ text: Substring) -> Bool {
-        text.isEmpty || (text.first == ":" && UInt16(text.dropFirst()) != nil)
+    /// Returns whether `text` is empty, or a colon followed by a port.
+    private static func isOptionalPort(_ text: Substring) -> Bool {
+        if text.isEmpty {
+            return true
+        }
+        return text.first == ":" && UInt16(text.dropFirst()) != nil
     }
 
     private static func tokens(in headers: HTTPHeaders) -> [String] {
         headers["Authorization"].compactMap { field in
             let parts = field.split(separator: " ", maxSplits: 1)
             guard parts.count == 2 else { return nil }
-            switch parts[0].lowercased() {
+            let scheme = parts[0].lowercased()
+            let credentials = String(parts[1])
+            switch scheme {
             case "bearer":
-                return String(parts[1])
+                return credentials
             case "basic":
-                guard let data = Data(base64Encoded: String(parts[1])), let text = String(validating: data, as: UTF8.self),
-                    let colon = text.firstIndex(of: ":")
-                else { return nil }
-                return String(text[text.index(after: colon)...])
+                return password(inBasicCredentials: credentials)
             default:
                 return nil
             }
         }
+    }
+
+    /// Returns the password from a Base64-encoded `user:password` (RFC 7617).
+    private static func password(inBasicCredentials credentials: String) -> String? {
+        guard let data = Data(base64Encoded: credentials) else { return nil }
+        guard let text = String(validating: data, as: UTF8.self), let colon = text.firstIndex(of: ":") else { return nil }
+        return String(text[text.index(after: colon)...])
     }
 
     /// Compares in constant time, so that the duration does not reveal how much of the token matched.
@@ -77,7 +91,9 @@ struct AdminAccessControl: Sendable {
         let expected = Array(expected.utf8)
         var difference = candidate.count ^ expected.count
         for index in expected.indices {
-            difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count]))
+            // Repeat a short candidate, so that the loop always covers the whole expected token.
+            let candidateByte = candidate.isEmpty ? 0 : candidate[index % candidate.count]
+            difference |= Int(expected[index] ^ candidateByte)
         }
         return difference == 0
     }

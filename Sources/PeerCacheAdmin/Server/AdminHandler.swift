@@ -17,10 +17,10 @@ final class AdminHandler: ChannelInboundHandler {
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
-        scheduleTimeout(context, AdminServer.requestTimeout)
+        scheduleTimeout(in: AdminServer.requestTimeout, context: context)
     }
 
-    private func scheduleTimeout(_ context: ChannelHandlerContext, _ time: TimeAmount) {
+    private func scheduleTimeout(in time: TimeAmount, context: ChannelHandlerContext) {
         timeout?.cancel()
         let channel = context.channel
         timeout = context.eventLoop.scheduleTask(in: time) { channel.close(promise: nil) }
@@ -46,41 +46,56 @@ final class AdminHandler: ChannelInboundHandler {
             guard let head else { return }
             isRequestComplete = true
             timeout?.cancel()  // The timeout does not cover the time that the peer takes to respond.
-            let loop = context.eventLoop
-            let bound = NIOLoopBound((self, context), eventLoop: loop)
-            server.handleRequest(AdminRequest(head, body: body), to: context.channel) { response in
-                loop.execute {
-                    let (handler, context) = bound.value
-                    handler.write(response, isHead: head.method == .HEAD, context)
-                }
-            }
+            respond(to: AdminRequest(head, body: body), context: context)
         }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard !isRequestComplete, error is RequestTooLong || error is HTTPParserError else {
-            return context.close(promise: nil)
+        guard !isRequestComplete, let response = Self.response(to: error) else {
+            context.close(promise: nil)
+            return
         }
         isRequestComplete = true
-        let isTooLong = error is RequestTooLong
-        let response = AdminResponse.text(
-            isTooLong ? .payloadTooLarge : .badRequest,
-            isTooLong ? "The request exceeds \(AdminServer.requestBytesMax) bytes." : "Malformed HTTP request."
-        )
-        write(response, isHead: false, context)
+        write(response, includingBody: true, context: context)
     }
 
-    private func write(_ response: AdminResponse, isHead: Bool, _ context: ChannelHandlerContext) {
+    /// Returns the response to an invalid request, or nil if the error is not the request's fault.
+    private static func response(to error: any Error) -> AdminResponse? {
+        switch error {
+        case is RequestTooLong:
+            .text(.payloadTooLarge, "The request exceeds \(AdminServer.requestBytesMax) bytes.")
+        case is HTTPParserError:
+            .text(.badRequest, "Malformed HTTP request.")
+        default:
+            nil
+        }
+    }
+
+    private func respond(to request: AdminRequest, context: ChannelHandlerContext) {
+        let loop = context.eventLoop
+        let bound = NIOLoopBound((self, context), eventLoop: loop)
+        server.handleRequest(request, to: context.channel) { response in
+            loop.execute {
+                let (handler, context) = bound.value
+                handler.write(response, includingBody: request.method != .HEAD, context: context)
+            }
+        }
+    }
+
+    private func write(_ response: AdminResponse, includingBody: Bool, context: ChannelHandlerContext) {
         guard context.channel.isActive else { return }
-        scheduleTimeout(context, AdminServer.responseTimeout)
-        var headers = HTTPHeaders(response.headers)
+        scheduleTimeout(in: AdminServer.responseTimeout, context: context)
+
+        var headers = response.headers
         headers.add(name: "Content-Type", value: response.contentType)
         headers.add(name: "Content-Length", value: "\(response.body.readableBytes)")
         headers.add(name: "Cache-Control", value: "no-store")
         headers.add(name: "X-Content-Type-Options", value: "nosniff")
         headers.add(name: "Connection", value: "close")
-        context.write(wrapOutboundOut(.head(HTTPResponseHead(version: .http1_1, status: response.status, headers: headers))), promise: nil)
-        if !isHead {
+        let head = HTTPResponseHead(version: .http1_1, status: response.status, headers: headers)
+
+        context.write(wrapOutboundOut(.head(head)), promise: nil)
+        if includingBody {
             context.write(wrapOutboundOut(.body(.byteBuffer(response.body))), promise: nil)
         }
         // Close only our output and let the client close the connection. A full close could make a client that is still sending its request

@@ -21,14 +21,23 @@ struct AdminRequest: Sendable {
         var fields: [String: String] = [:]
         for field in body.split(separator: UInt8(ascii: "&")) {
             let parts = field.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
-            guard let name = parts.first.flatMap({ Self.decoded($0, plusIsSpace: true) }), fields[name] == nil else { continue }
-            fields[name] = parts.count > 1 ? Self.decoded(parts[1], plusIsSpace: true) : ""
+            guard let encodedName = parts.first, let name = Self.formDecoded(encodedName) else { continue }
+            if fields[name] == nil {
+                let encodedValue = parts.count > 1 ? parts[1] : []
+                fields[name] = Self.formDecoded(encodedValue)
+            }
         }
         return fields
     }
 
+    /// Decodes a name or a value of a form. Unlike a path, a form writes a space as a plus sign.
+    private static func formDecoded(_ text: ArraySlice<UInt8>) -> String? {
+        percentDecoded(text, plusSign: UInt8(ascii: " "))
+    }
+
     /// Decodes percent-encoded text. Returns nil if the result is not valid UTF-8.
-    static func decoded(_ text: some Collection<UInt8>, plusIsSpace: Bool = false) -> String? {
+    /// - Parameter plusSign: The byte that a plus sign stands for.
+    static func percentDecoded(_ text: some Collection<UInt8>, plusSign: UInt8 = UInt8(ascii: "+")) -> String? {
         var bytes: [UInt8] = []
         var rest = text[...]
         while let byte = rest.popFirst() {
@@ -36,8 +45,10 @@ struct AdminRequest: Sendable {
             if byte == UInt8(ascii: "%"), digits.count == 2, let value = UInt8(String(decoding: digits, as: UTF8.self), radix: 16) {
                 bytes.append(value)
                 rest = rest.dropFirst(2)
+            } else if byte == UInt8(ascii: "+") {
+                bytes.append(plusSign)
             } else {
-                bytes.append(plusIsSpace && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
+                bytes.append(byte)
             }
         }
         return String(validating: bytes, as: UTF8.self)
@@ -48,10 +59,10 @@ struct AdminRequest: Sendable {
 struct AdminResponse: Sendable {
     var status: HTTPResponseStatus
     var contentType: String
-    var headers: [(String, String)] = []
+    var headers: HTTPHeaders = [:]
     var body: ByteBuffer
 
-    static func text(_ status: HTTPResponseStatus, _ text: String, headers: [(String, String)] = []) -> AdminResponse {
+    static func text(_ status: HTTPResponseStatus, _ text: String, headers: HTTPHeaders = [:]) -> AdminResponse {
         AdminResponse(status: status, contentType: "text/plain; charset=utf-8", headers: headers, body: ByteBuffer(string: text + "\n"))
     }
 }

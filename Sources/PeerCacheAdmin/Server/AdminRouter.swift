@@ -5,6 +5,30 @@ internal import PeerCacheTransport
 
 /// Routes the requests that ``AdminServer`` receives to the probes, the metrics and the admin pages.
 struct AdminRouter: Sendable {
+    /// The HTML pages. The associated values are path components, which are still percent-encoded.
+    private enum Route {
+        case overview
+        case key
+        case peer(id: String)
+        case cache(encodedName: String)
+
+        init?(path: String) {
+            let parts = path.split(separator: "/", omittingEmptySubsequences: true).map(String.init)
+            switch (parts.first, parts.count) {
+            case (nil, _):
+                self = .overview
+            case ("key", 1):
+                self = .key
+            case ("peers", 2):
+                self = .peer(id: parts[1])
+            case ("caches", 2):
+                self = .cache(encodedName: parts[1])
+            default:
+                return nil
+            }
+        }
+    }
+
     let source: any AdminDataSource
     let accessControl: AdminAccessControl
 
@@ -17,48 +41,53 @@ struct AdminRouter: Sendable {
         if isReading, request.path == "/readyz" {
             return source.isReady ? .text(.ok, "ready") : .text(.serviceUnavailable, "not ready")
         }
-        if let refusal = accessControl.rejection(of: request) {
-            return refusal
+
+        if let rejection = accessControl.rejection(of: request) {
+            return rejection
         }
-        guard isReading || (request.method == .POST && request.path == "/key") else {
-            return .text(.methodNotAllowed, "Use GET.", headers: [("Allow", request.path == "/key" ? "GET, HEAD, POST" : "GET, HEAD")])
+        let acceptsForm = request.path == "/key"
+        let isSubmittingForm = acceptsForm && request.method == .POST
+        guard isReading || isSubmittingForm else {
+            let methods = acceptsForm ? "GET, HEAD, POST" : "GET, HEAD"
+            return .text(.methodNotAllowed, "Use GET.", headers: ["Allow": methods])
         }
+
         if request.path == "/metrics" {
             let metrics = source.metrics()
             return AdminResponse(status: .ok, contentType: metrics.contentType, body: metrics.body)
         }
-        return await page(request)
-    }
-
-    private func page(_ request: AdminRequest) async -> AdminResponse {
-        let parts = request.path.split(separator: "/", omittingEmptySubsequences: true).map(String.init)
-        let isKnown = parts.isEmpty || parts == ["key"] || (parts.count == 2 && ["peers", "caches"].contains(parts[0]))
-        guard isKnown else {
+        guard let route = Route(path: request.path) else {
             return .text(.notFound, "Not found. The available paths are /, /key, /metrics, /healthz and /readyz.")
         }
+        return await respond(request, at: route)
+    }
+
+    private func respond(_ request: AdminRequest, at route: Route) async -> AdminResponse {
         let status = await source.clusterStatus()
         let page = AdminPage(status, now: Self.timeOfDay)
-        switch parts.first {
-        case nil:
-            return respond(page, "\(status.cluster) – PeerCache", "/", page.overview)
-        case "key":
-            return await key(request, page)
-        default:
-            let found = parts[0] == "peers" ? page.peer(id: parts[1]) : AdminRequest.decoded(parts[1].utf8).flatMap(page.cache)
-            guard let (title, main) = found else {
-                return respond(
-                    page,
-                    "Not found",
-                    request.path,
-                    "<section><h2>Not found</h2><p>No such peer or cache. <a href=\"/\">Back to the overview</a></p></section>",
-                    status: .notFound
-                )
+        switch route {
+        case .overview:
+            let content = AdminPage.Content(title: "\(status.cluster) – PeerCache", main: page.overview)
+            return response(with: content, on: page, path: "/")
+        case .key:
+            let content = await keyContent(for: request, on: page)
+            return response(with: content, on: page, path: "/key")
+        case .peer(let id):
+            guard let content = page.peer(id: id) else {
+                return notFound(on: page, path: request.path)
             }
-            return respond(page, title, request.path, main)
+            return response(with: content, on: page, path: request.path)
+        case .cache(let encodedName):
+            guard let name = AdminRequest.percentDecoded(encodedName.utf8), let content = page.cache(name: name) else {
+                return notFound(on: page, path: request.path)
+            }
+            return response(with: content, on: page, path: request.path)
         }
     }
 
-    private func key(_ request: AdminRequest, _ page: AdminPage) async -> AdminResponse {
+    // MARK: Key lookups
+
+    private func keyContent(for request: AdminRequest, on page: AdminPage) async -> AdminPage.Content {
         let names = source.cacheNames.sorted()
         var input = KeyLookupForm()
         var lookup: Result<KeyReport, KeyLookupError>?
@@ -74,7 +103,7 @@ struct AdminRouter: Sendable {
                 input.key = ""
             }
         }
-        return respond(page, "Find a key", "/key", page.key(input, caches: names, lookup), refreshes: false)
+        return AdminPage.Content(title: "Find a key", main: page.key(input, caches: names, lookup), refreshes: false)
     }
 
     private func explain(_ input: KeyLookupForm) async -> Result<KeyReport, KeyLookupError> {
@@ -94,29 +123,49 @@ struct AdminRouter: Sendable {
         }
     }
 
-    private func respond(
-        _ page: AdminPage,
-        _ title: String,
-        _ path: String,
-        _ main: HTML,
-        refreshes: Bool = true,
+    // MARK: HTML responses
+
+    private func notFound(on page: AdminPage, path: String) -> AdminResponse {
+        let content = AdminPage.Content(
+            title: "Not found",
+            main: "<section><h2>Not found</h2><p>No such peer or cache. <a href=\"/\">Back to the overview</a></p></section>"
+        )
+        return response(with: content, on: page, path: path, status: .notFound)
+    }
+
+    private func response(
+        with content: AdminPage.Content,
+        on page: AdminPage,
+        path: String,
         status: HTTPResponseStatus = .ok
     ) -> AdminResponse {
-        let nonce = String(UInt64.random(in: 0 ... .max), radix: 36) + String(UInt64.random(in: 0 ... .max), radix: 36)
-        let document = page.document(title, current: path, refreshes: refreshes, nonce: nonce, main)
+        let nonce = Self.makeNonce()
+        let document = page.document(content, path: path, nonce: nonce)
         // Allow only this page's style sheet, icon and form. Scripts, external resources and framing are forbidden.
         let policy =
             "default-src 'none'; style-src 'nonce-\(nonce)'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
         return AdminResponse(
             status: status,
             contentType: "text/html; charset=utf-8",
-            headers: [("Content-Security-Policy", policy), ("Referrer-Policy", "no-referrer")],
+            headers: ["Content-Security-Policy": policy, "Referrer-Policy": "no-referrer"],
             body: ByteBuffer(string: document.text)
         )
     }
 
+    /// Returns 128 random bits as letters and digits.
+    private static func makeNonce() -> String {
+        let high = UInt64.random(in: 0 ... .max)
+        let low = UInt64.random(in: 0 ... .max)
+        return String(high, radix: 36) + String(low, radix: 36)
+    }
+
+    /// The current time in UTC, such as `14:03:27`.
     private static var timeOfDay: String {
-        let seconds = ClusterClock.wallMilliseconds / 1000 % 86_400
-        return [seconds / 3600, seconds / 60 % 60, seconds % 60].map { ($0 < 10 ? "0" : "") + "\($0)" }.joined(separator: ":")
+        let totalSeconds = ClusterClock.wallMilliseconds / 1000
+        let hour = (totalSeconds / 3600) % 24
+        let minute = (totalSeconds / 60) % 60
+        let second = totalSeconds % 60
+        let padded = [hour, minute, second].map { $0 < 10 ? "0\($0)" : "\($0)" }
+        return padded.joined(separator: ":")
     }
 }

@@ -23,6 +23,13 @@ package final class AdminServer: Sendable {
         var isStopped = false
     }
 
+    private enum Admission {
+        case accepted
+        /// The connection takes the place of an idle one, which the caller must close outside the lock.
+        case replacing(any Channel)
+        case rejected
+    }
+
     private let state = Lock(State())
     private let router: AdminRouter
     /// The tasks that answer requests. They are separate from the peer's tasks, so that probes are answered even if the peer is overloaded.
@@ -48,16 +55,10 @@ package final class AdminServer: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.maxMessagesPerRead, value: 1)
             .childChannelInitializer { [self] channel in
-                channel.eventLoop.makeCompletedFuture {
-                    guard admit(channel) else { throw ChannelError.ioOnClosedChannel }
-                    channel.closeOnExec()
-                    let pipeline = channel.pipeline.syncOperations
-                    try pipeline.addHandler(RequestLimit())
-                    try pipeline.configureHTTPServerPipeline(withPipeliningAssistance: false, withErrorHandling: false)
-                    try pipeline.addHandler(AdminHandler(server: self))
-                }
+                channel.eventLoop.makeCompletedFuture { try configureConnection(channel) }
             }
             .bind(host: host, port: port).get()
+
         let isStopped = state.withLock { state in
             state.listener = listener
             return state.isStopped
@@ -67,28 +68,40 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Registers a connection. If the connection limit is reached, the oldest connection that is not waiting for a response is closed.
+    private func configureConnection(_ channel: any Channel) throws {
+        switch admit(channel) {
+        case .accepted:
+            break
+        case .replacing(let idle):
+            idle.close(promise: nil)
+        case .rejected:
+            throw ChannelError.ioOnClosedChannel
+        }
+        channel.closeFuture.whenComplete { _ in self.removeConnection(channel) }
+
+        channel.closeOnExec()
+        let pipeline = channel.pipeline.syncOperations
+        try pipeline.addHandler(RequestLimit())
+        try pipeline.configureHTTPServerPipeline(withPipeliningAssistance: false, withErrorHandling: false)
+        try pipeline.addHandler(AdminHandler(server: self))
+    }
+
+    /// Registers a connection. If the connection limit is reached, it replaces the oldest connection that is not waiting for a response.
     /// Health probes are not affected, because they send their request immediately and disconnect after the response.
-    private func admit(_ channel: any Channel) -> Bool {
-        let (isAdmitted, displaced): (Bool, (any Channel)?) = state.withLock { state in
-            guard !state.isStopped else {
-                return (false, nil)
+    private func admit(_ channel: any Channel) -> Admission {
+        state.withLock { state in
+            guard !state.isStopped else { return .rejected }
+            if state.connections.count < Self.connectionsMax {
+                state.connections.append(channel)
+                return .accepted
             }
-            var displaced: (any Channel)?
-            if state.connections.count >= Self.connectionsMax {
-                guard let index = state.connections.firstIndex(where: { !state.responding.contains(ObjectIdentifier($0)) }) else {
-                    return (false, nil)
-                }
-                displaced = state.connections.remove(at: index)
-            }
+
+            let oldestIdle = state.connections.firstIndex { !state.responding.contains(ObjectIdentifier($0)) }
+            guard let oldestIdle else { return .rejected }
+            let idle = state.connections.remove(at: oldestIdle)
             state.connections.append(channel)
-            return (true, displaced)
+            return .replacing(idle)
         }
-        displaced?.close(promise: nil)
-        if isAdmitted {
-            channel.closeFuture.whenComplete { _ in self.removeConnection(channel) }
-        }
-        return isAdmitted
     }
 
     private func removeConnection(_ channel: any Channel) {

@@ -4,19 +4,22 @@ internal import NIOCore
 final class RequestLimit: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
-    private var bytes = 0
+
+    private var receivedBytes = 0
+    private var isOverLimit: Bool { receivedBytes > AdminServer.requestBytesMax }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let wasOverLimit = bytes > AdminServer.requestBytesMax
-        bytes += unwrapInboundIn(data).readableBytes
-        if wasOverLimit {
-            return
+        // The error has already been reported, so discard the rest of the request.
+        guard !isOverLimit else { return }
+
+        receivedBytes += unwrapInboundIn(data).readableBytes
+        if isOverLimit {
+            context.fireErrorCaught(RequestTooLong())
+        } else {
+            context.fireChannelRead(data)
         }
-        if bytes > AdminServer.requestBytesMax {
-            return context.fireErrorCaught(RequestTooLong())
-        }
-        context.fireChannelRead(data)
     }
 }
 
+/// The error that ``RequestLimit`` fires, and that ``AdminHandler`` answers with status 413.
 struct RequestTooLong: Error {}

@@ -43,96 +43,118 @@ extension PeerStatus.Cache {
 
         /// Returns whether the average read, including near-cache hits, takes more than 10 % longer than the average load.
         package static func isUseless(read: Double, load: Double) -> Bool {
-            read > 1.1 * load
+            let tolerance = 1.1
+            return read > tolerance * load
         }
 
+        /// A copy with clamped values, so that other peers' reports can be summed.
         var bounded: Costs {
             var costs = self
-            costs.readSeconds = min(max(0, readSeconds), 1e12)
-            costs.loadSeconds = min(max(0, loadSeconds), 1e12)
+            costs.readSeconds = PeerStatus.bounded(readSeconds)
+            costs.loadSeconds = PeerStatus.bounded(loadSeconds)
             return costs
         }
     }
 }
 
 extension ClusterStatus {
-    private static let readsMin = 1000.0
-    private static let loadsMin = 20.0
+    /// Below these numbers of reads and loads per minute, the averages are too noisy to base advice on.
+    private static let readsPerMinuteMin = 1000.0
+    private static let loadsPerMinuteMin = 20.0
+    /// The increase in the hit ratio that justifies twice the memory.
+    private static let hitRatioGainMin = 0.05
 
     /// Returns the tuning advice that applies to the cluster, except for the `silenced` kinds.
     package func advice(without silenced: Set<AdviceKind> = []) -> [Finding] {
         let caches = caches
-        var found = caches.flatMap { advice(on: $0) }
-        if let ratios = hitRatios, reported.contains(where: { $0.memoryUtilization > 0.9 }), ratios.double - ratios.now >= 0.05,
-            caches.reduce(0, { $0 + $1.readCount }) * 60 >= Self.readsMin
-        {
-            let now = NumberFormat.percent(ratios.now, of: 1)
-            let double = NumberFormat.percent(ratios.double, of: 1)
-            found.append(
-                .advice(
-                    .moreMemory,
-                    "More memory would help",
-                    "The hit ratio is \(now). With twice the memory it would be \(double).",
-                    remedy: "Increase \(memorySetting)."
-                )
-            )
+        var candidates: [Finding?] = []
+        for cache in caches {
+            candidates.append(uselessCacheAdvice(for: cache))
+            candidates.append(softTimeoutAdvice(for: cache))
         }
-        let zones = Set(present.map(\.zone))
-        if present.count > 1, zones.count == 1, let zone = zones.first, !zone.isEmpty, caches.contains(where: { $0.copies > 1 }) {
-            found.append(
-                .advice(
-                    .oneZone,
-                    "All replicas are in zone \(zone)",
-                    "If that zone fails, all cached data is lost.",
-                    remedy: "Add peers in another zone, and set their `identity.zone`."
-                )
-            )
+        candidates.append(memoryAdvice(for: caches))
+        candidates.append(zoneAdvice(for: caches))
+        candidates.append(secretAdvice)
+
+        return candidates.compactMap { $0 }.filter { finding in
+            guard let kind = finding.advice else { return true }
+            return !silenced.contains(kind)
         }
-        if reported.contains(where: { $0.settings?.hasShortSecret == true }) {
-            found.append(
-                .advice(
-                    .shortSecret,
-                    "The shared secret is short",
-                    "Unless it is random, an attacker who records a connection can find it by brute force.",
-                    remedy: "Change it to 32 random bytes, for example from `openssl rand -hex 32`."
-                )
-            )
-        }
-        return found.filter { finding in finding.advice.map { !silenced.contains($0) } ?? true }
     }
 
-    private func advice(on cache: CacheTotals) -> [Finding] {
-        guard let costs = cache.costs else { return [] }
-        var found: [Finding] = []
-        if costs.isUseless == true, cache.readCount * 60 >= Self.readsMin, cache.loads * 60 >= Self.loadsMin {
-            let read = costs.readSeconds / cache.readCount
-            let load = costs.loadSeconds / cache.loads
-            if PeerStatus.Cache.Costs.isUseless(read: read, load: load) {
-                let readTime = NumberFormat.duration(nanoseconds: read * 1e9)
-                let loadTime = NumberFormat.duration(nanoseconds: load * 1e9)
-                found.append(
-                    .advice(
-                        .uselessCache,
-                        "\(cache.name) costs more than it saves",
-                        "A read takes \(readTime) on average, but the loader alone takes \(loadTime). The hit ratio is \(NumberFormat.percent(cache.hits, of: cache.readCount)).",
-                        remedy: "Give its values a longer `ttl`, or remove this cache."
-                    )
-                )
-            }
+    private func uselessCacheAdvice(for cache: CacheTotals) -> Finding? {
+        guard let costs = cache.costs, costs.isUseless == true else { return nil }
+        guard cache.readCount * 60 >= Self.readsPerMinuteMin, cache.loads * 60 >= Self.loadsPerMinuteMin else { return nil }
+
+        let secondsPerRead = costs.readSeconds / cache.readCount
+        let secondsPerLoad = costs.loadSeconds / cache.loads
+        guard PeerStatus.Cache.Costs.isUseless(read: secondsPerRead, load: secondsPerLoad) else { return nil }
+
+        let readTime = NumberFormat.duration(seconds: secondsPerRead)
+        let loadTime = NumberFormat.duration(seconds: secondsPerLoad)
+        return .advice(
+            .uselessCache,
+            title: "\(cache.name) costs more than it saves",
+            detail: "A read takes \(readTime) on average, but the loader alone takes \(loadTime). The hit ratio is \(cache.hitRatioText).",
+            remedy: "Give its values a longer `ttl`, or remove this cache."
+        )
+    }
+
+    private func softTimeoutAdvice(for cache: CacheTotals) -> Finding? {
+        guard let softMilliseconds = cache.costs?.softMilliseconds, softMilliseconds > 0 else { return nil }
+        guard cache.loads * 60 >= Self.loadsPerMinuteMin else { return nil }
+
+        let softNanoseconds = softMilliseconds * 1e6
+        guard let fastLoadNanoseconds = cache.loadHistogram.quantile(0.05, .loads), fastLoadNanoseconds > softNanoseconds else {
+            return nil
         }
-        if let softMilliseconds = costs.softMilliseconds, softMilliseconds > 0, cache.loads * 60 >= Self.loadsMin,
-            let p5Nanoseconds = cache.loadHistogram.quantile(0.05, .loads), p5Nanoseconds > softMilliseconds * 1e6
-        {
-            found.append(
-                .advice(
-                    .softTimeout,
-                    "The loader of \(cache.name) is always slower than `softTimeout`",
-                    "95 % of calls take longer than \(NumberFormat.duration(nanoseconds: softMilliseconds * 1e6)), so readers wait that long and still get the stale value.",
-                    remedy:
-                        "Set `softTimeout` to zero, or above \(NumberFormat.duration(nanoseconds: cache.loadHistogram.quantile(0.95, .loads)))."
-                )
-            )
-        }
-        return found
+
+        let softTimeout = NumberFormat.duration(nanoseconds: softNanoseconds)
+        return .advice(
+            .softTimeout,
+            title: "The loader of \(cache.name) is always slower than `softTimeout`",
+            detail: "95 % of calls take longer than \(softTimeout), so readers wait that long and still get the stale value.",
+            remedy: "Set `softTimeout` to zero, or above \(cache.loadTimeText(quantile: 0.95))."
+        )
+    }
+
+    private func memoryAdvice(for caches: [CacheTotals]) -> Finding? {
+        guard hasNearlyFullStore, let ratios = hitRatios else { return nil }
+        let gain = ratios.double - ratios.now
+        let readsPerSecond = caches.reduce(0) { $0 + $1.readCount }
+        guard gain >= Self.hitRatioGainMin, readsPerSecond * 60 >= Self.readsPerMinuteMin else { return nil }
+
+        let now = NumberFormat.percent(ratios.now, of: 1)
+        let double = NumberFormat.percent(ratios.double, of: 1)
+        return .advice(
+            .moreMemory,
+            title: "More memory would help",
+            detail: "The hit ratio is \(now). With twice the memory it would be \(double).",
+            remedy: "Increase \(memorySetting)."
+        )
+    }
+
+    private func zoneAdvice(for caches: [CacheTotals]) -> Finding? {
+        let hasReplicas = present.count > 1 && caches.contains { $0.copies > 1 }
+        guard hasReplicas else { return nil }
+        let zones = Set(present.map(\.zone))
+        guard zones.count == 1, let zone = zones.first, !zone.isEmpty else { return nil }
+
+        return .advice(
+            .oneZone,
+            title: "All replicas are in zone \(zone)",
+            detail: "If that zone fails, all cached data is lost.",
+            remedy: "Add peers in another zone, and set their `identity.zone`."
+        )
+    }
+
+    private var secretAdvice: Finding? {
+        guard reported.contains(where: { $0.settings?.hasShortSecret == true }) else { return nil }
+        return .advice(
+            .shortSecret,
+            title: "The shared secret is short",
+            detail: "Unless it is random, an attacker who records a connection can find it by brute force.",
+            remedy: "Change it to 32 random bytes, for example from `openssl rand -hex 32`."
+        )
     }
 }

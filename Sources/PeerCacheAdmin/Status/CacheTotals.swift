@@ -5,6 +5,7 @@ struct CacheTotals: Sendable {
     var name: String
     var isStrict: Bool
     var copies: Int
+    /// `near`, `own` and `peer` are the reads that were served by the near cache, the local store and another peer, respectively.
     var near = 0.0
     var own = 0.0
     var peer = 0.0
@@ -33,7 +34,12 @@ struct CacheTotals: Sendable {
     var isIdle: Bool { entries == 0 && readCount + writes + loads + evictions == 0 }
     /// The estimated rate of reads that found a cached value. Both `misses` and `loads` can undercount the real misses, so the larger is
     /// used. `misses` omits reads whose value was loaded by another peer. `loads` omits misses in a cache without a loader.
-    var hits: Double { summedHits ?? max(0, readCount - max(loads, misses)) }
+    var hits: Double {
+        if let summedHits {
+            return summedHits
+        }
+        return max(0, readCount - max(loads, misses))
+    }
     /// The sum of each cache's own ``hits``. It is set only if these totals combine several caches.
     var summedHits: Double?
 
@@ -47,39 +53,95 @@ struct CacheTotals: Sendable {
         loadErrors += Double(cache.loadErrors) / window
         refused += Double(cache.refused) / window
         writes += Double(cache.writes) / window
-        for (index, count) in cache.reads.enumerated() where index < readHistogram.count {
-            readHistogram[index] &+= count
-        }
-        for (index, count) in cache.loaders.enumerated() where index < loadHistogram.count {
-            loadHistogram[index] &+= count
-        }
+        evictions += Double(cache.evictions ?? 0) / window
+        Self.add(cache.reads, to: &readHistogram)
+        Self.add(cache.loaders, to: &loadHistogram)
         entries += cache.entries
         bytes += cache.bytes
-        evictions += Double(cache.evictions ?? 0) / window
-        hasLoader = hasLoader || cache.hasLoader != false
+
+        if cache.hasLoader != false {
+            hasLoader = true
+        }
+        if let reported = cache.isIrreplaceable, isIrreplaceable != false {
+            isIrreplaceable = reported
+        }
         if let reported = cache.costs {
-            costs = PeerStatus.Cache.Costs(
-                readSeconds: (costs?.readSeconds ?? 0) + reported.readSeconds / window,
-                loadSeconds: (costs?.loadSeconds ?? 0) + reported.loadSeconds / window,
-                isUseless: reported.isUseless.map { $0 && costs?.isUseless != false } ?? costs?.isUseless,
-                softMilliseconds: reported.softMilliseconds ?? costs?.softMilliseconds
-            )
+            add(reported, window: window)
         }
         if let reported = cache.audit {
-            audit.checked = audit.checked + reported.checked
-            audit.stale = audit.stale + reported.stale
-            audit.oldestSeconds = max(audit.oldestSeconds, reported.oldestSeconds)
-        }
-        if let reported = cache.isIrreplaceable {
-            isIrreplaceable = reported && isIrreplaceable != false
+            add(reported)
         }
         if let reported = cache.failure {
-            let known = failure ?? reported
-            failure = PeerStatus.LoadFailure(
-                text: known.text,
-                seconds: max(known.seconds, reported.seconds),
-                staleSeconds: min(known.staleSeconds, reported.staleSeconds)
-            )
+            add(reported)
         }
+    }
+
+    /// Adds the totals of another cache. The costs, the audits and the load failure are left out, because they describe a single cache.
+    mutating func add(_ other: CacheTotals) {
+        summedHits = (summedHits ?? 0) + other.hits
+        near += other.near
+        own += other.own
+        peer += other.peer
+        misses += other.misses
+        loads += other.loads
+        loadErrors += other.loadErrors
+        refused += other.refused
+        writes += other.writes
+        evictions += other.evictions
+        Self.add(other.readHistogram, to: &readHistogram)
+        Self.add(other.loadHistogram, to: &loadHistogram)
+        entries += other.entries
+        bytes += other.bytes
+        hasLoader = hasLoader || other.hasLoader
+    }
+
+    private mutating func add(_ reported: PeerStatus.Cache.Costs, window: Double) {
+        var sum = costs ?? PeerStatus.Cache.Costs(readSeconds: 0, loadSeconds: 0)
+        sum.readSeconds += reported.readSeconds / window
+        sum.loadSeconds += reported.loadSeconds / window
+        // The cache counts as useless only if no peer finds it useful.
+        if let isUseless = reported.isUseless, sum.isUseless != false {
+            sum.isUseless = isUseless
+        }
+        if let softMilliseconds = reported.softMilliseconds {
+            sum.softMilliseconds = softMilliseconds
+        }
+        costs = sum
+    }
+
+    private mutating func add(_ reported: PeerStatus.Audit) {
+        audit.checked += reported.checked
+        audit.stale += reported.stale
+        audit.oldestSeconds = max(audit.oldestSeconds, reported.oldestSeconds)
+    }
+
+    /// Keeps the first peer's error message, the longest series of failures and the shortest remaining stale window.
+    private mutating func add(_ reported: PeerStatus.LoadFailure) {
+        var combined = failure ?? reported
+        combined.seconds = max(combined.seconds, reported.seconds)
+        combined.staleSeconds = min(combined.staleSeconds, reported.staleSeconds)
+        failure = combined
+    }
+
+    /// Adds the counts of one histogram to another. Buckets that this version does not know are ignored.
+    private static func add(_ counts: [UInt64], to histogram: inout [UInt64]) {
+        for (index, count) in counts.enumerated() where index < histogram.count {
+            histogram[index] &+= count
+        }
+    }
+}
+
+// MARK: Formatting
+
+extension CacheTotals {
+    var hitRatioText: String { NumberFormat.percent(hits, of: readCount) }
+    var loadErrorRatioText: String { NumberFormat.percent(loadErrors, of: loads) }
+
+    func readTimeText(quantile: Double) -> String {
+        NumberFormat.duration(nanoseconds: readHistogram.quantile(quantile, .calls))
+    }
+
+    func loadTimeText(quantile: Double) -> String {
+        NumberFormat.duration(nanoseconds: loadHistogram.quantile(quantile, .loads))
     }
 }

@@ -2,6 +2,7 @@ package import PeerCacheMembership
 
 /// A snapshot of all members and the status that each one reported. The admin pages and their findings are computed from it.
 package struct ClusterStatus: Sendable {
+    /// One member as this peer's member list describes it, together with the member's own report.
     package struct Member: Sendable {
         package var id: String
         package var name: String
@@ -41,6 +42,20 @@ package struct ClusterStatus: Sendable {
         }
 
         var title: String { name.isEmpty ? address : name }
+
+        /// Whether this member has the address or the name of `other`, as a restarted process usually does.
+        fileprivate func replaces(_ other: Member) -> Bool {
+            let hasSameName = !name.isEmpty && name == other.name
+            return hasSameName || address == other.address
+        }
+    }
+
+    /// The clients of one process's Redis port.
+    struct RedisPort {
+        /// The member's ID, or nil for an observer.
+        var memberID: String?
+        var title: String
+        var activity: PeerStatus.RedisClients
     }
 
     package var cluster: String
@@ -74,113 +89,155 @@ package struct ClusterStatus: Sendable {
         self.observerRedisClients = observerRedisClients
     }
 
+    /// How long a member stays in ``members`` after it has left or died.
     package static let departedSecondsMax = 600
+    /// The memory utilization above which a store counts as nearly full.
+    private static let nearlyFullUtilization = 0.9
 
     var present: [Member] { members.filter(\.status.isPresent) }
     var reported: [PeerStatus] { members.compactMap(\.reported) }
 
-    /// The dead members that have not been replaced. A restarted process has a new ID, but usually keeps its name or address.
+    var hasNearlyFullStore: Bool { reported.contains { $0.memoryUtilization > Self.nearlyFullUtilization } }
+
+    /// The dead members that have not been replaced. A restarted process has a new ID, so it appears as a different member.
     var unreplacedDead: [Member] {
         let present = present
         return members.filter { member in
-            member.status == .dead
-                && !present.contains { $0.address == member.address || (!member.name.isEmpty && $0.name == member.name) }
+            member.status == .dead && !present.contains { $0.replaces(member) }
         }
     }
 
     /// Whether this peer has lost contact with more than half of the members. Suspects and unreplaced dead members count as lost.
     var mayBePartitioned: Bool {
-        let lost = unreplacedDead.count
-        let missing = lost + present.count { $0.status == .suspect }
-        let total = lost + present.count
-        return total > 2 && missing * 2 > total
+        let deadCount = unreplacedDead.count
+        let suspectCount = present.count { $0.status == .suspect }
+        let lost = deadCount + suspectCount
+        let total = deadCount + present.count
+        return total > 2 && lost * 2 > total
+    }
+
+    /// The processes that have a Redis port. An observer ("proxy") is not a member, so it appears only on its own admin page.
+    var redisPorts: [RedisPort] {
+        var ports: [RedisPort] = []
+        if let activity = observerRedisClients {
+            ports.append(RedisPort(memberID: nil, title: "This proxy", activity: activity))
+        }
+        for member in members {
+            if let activity = member.reported?.redisClients {
+                ports.append(RedisPort(memberID: member.id, title: member.title, activity: activity))
+            }
+        }
+        return ports
     }
 }
+
+// MARK: Sums over all peers
 
 extension ClusterStatus {
     /// The statistics of every cache, starting with the most frequently read.
     var caches: [CacheTotals] {
-        var sums: [String: CacheTotals] = [:]
+        var totalsByName: [String: CacheTotals] = [:]
         for peer in reported {
             for cache in peer.caches {
-                sums[cache.name, default: CacheTotals(name: cache.name, isStrict: cache.isStrict, copies: cache.copies)]
-                    .add(cache, window: max(1, peer.window))
+                var totals = totalsByName[cache.name] ?? CacheTotals(name: cache.name, isStrict: cache.isStrict, copies: cache.copies)
+                totals.add(cache, window: peer.rateWindow)
+                totalsByName[cache.name] = totals
             }
         }
-        return sums.values.map { (sum: $0, name: NaturalOrder($0.name)) }
-            .sorted { ($1.sum.readCount, $0.name) < ($0.sum.readCount, $1.name) }.map(\.sum)
+
+        // The second sort is stable, so caches with equal rates stay in the order of their names.
+        let sortedByName = totalsByName.values.sorted(naturallyBy: \.name)
+        return sortedByName.sorted { $0.readCount > $1.readCount }
     }
 
     /// The cluster's hit ratio, and its estimated value with half or twice the memory. Nil if there were no reads or no peer has estimates.
     var hitRatios: HitRatios? {
-        let totals = Self.totals(caches)
         let reports = reported.filter { $0.hitsLostByHalf != nil }
         guard !reports.isEmpty else { return nil }
-        return HitRatios(
-            reads: totals.readCount,
-            hits: totals.hits,
-            lost: reports.reduce(0) { $0 + ($1.hitsLostByHalf ?? 0) / max(1, $1.window) },
-            gained: reports.reduce(0) { $0 + ($1.hitsGainedByDouble ?? 0) / max(1, $1.window) }
-        )
+
+        var lostPerSecond = 0.0
+        var gainedPerSecond = 0.0
+        for report in reports {
+            lostPerSecond += (report.hitsLostByHalf ?? 0) / report.rateWindow
+            gainedPerSecond += (report.hitsGainedByDouble ?? 0) / report.rateWindow
+        }
+        let totals = Self.totals(caches)
+        return HitRatios(reads: totals.readCount, hits: totals.hits, lost: lostPerSecond, gained: gainedPerSecond)
     }
 
     static func totals(_ caches: [CacheTotals]) -> CacheTotals {
-        caches.reduce(into: CacheTotals(name: "", isStrict: false, copies: 0)) { sum, cache in
-            sum.summedHits = (sum.summedHits ?? 0) + cache.hits
-            sum.near += cache.near
-            sum.own += cache.own
-            sum.peer += cache.peer
-            sum.misses += cache.misses
-            sum.loads += cache.loads
-            sum.loadErrors += cache.loadErrors
-            sum.refused += cache.refused
-            sum.writes += cache.writes
-            sum.readHistogram = zip(sum.readHistogram, cache.readHistogram).map { $0 &+ $1 }
-            sum.loadHistogram = zip(sum.loadHistogram, cache.loadHistogram).map { $0 &+ $1 }
-            sum.entries += cache.entries
-            sum.bytes += cache.bytes
-            sum.evictions += cache.evictions
-            sum.hasLoader = sum.hasLoader || cache.hasLoader
+        var totals = CacheTotals(name: "", isStrict: false, copies: 0)
+        for cache in caches {
+            totals.add(cache)
         }
+        return totals
     }
 
     /// A copy of this status with all secret keys removed from the lists of hot keys. Peers on earlier versions still report secret keys.
     var withoutSecretKeys: ClusterStatus {
-        let secret = Set(reported.flatMap(\.caches).filter { $0.keysAreSecret == true }.map(\.name))
+        let secretCaches = reported.flatMap(\.caches).filter { $0.keysAreSecret == true }
+        let secretNames = Set(secretCaches.map(\.name))
         var status = self
         for index in members.indices {
-            status.members[index].reported?.hotKeys.removeAll { secret.contains($0.cache) }
+            status.members[index].reported?.hotKeys.removeAll { secretNames.contains($0.cache) }
         }
         return status
     }
 
+    /// The hot keys of all peers, starting with the most frequently read. Each share refers to the reads of the whole cluster.
     var hotKeys: [PeerStatus.HotKey] {
-        let total = reported.reduce(0) { $0 + $1.caches.reduce(0) { $0 + Double($1.readCount) } / max(1, $1.window) }
         var sums: [String: PeerStatus.HotKey] = [:]
         for key in reported.flatMap(\.hotKeys) {
-            let name = "\(key.cache)\u{0}\(key.key)"
-            sums[name, default: PeerStatus.HotKey(cache: key.cache, key: key.key, share: 0, readsPerSecond: 0)].readsPerSecond +=
-                key.readsPerSecond
+            let id = "\(key.cache)\u{0}\(key.key)"
+            var sum = sums[id] ?? PeerStatus.HotKey(cache: key.cache, key: key.key, share: 0, readsPerSecond: 0)
+            sum.readsPerSecond += key.readsPerSecond
+            sums[id] = sum
         }
-        return sums.values.map { key in
-            var key = key
-            key.share = total > 0 ? min(1, key.readsPerSecond / total) : 0
-            return key
+
+        var keys = Array(sums.values)
+        let totalReadsPerSecond = reported.reduce(0) { $0 + $1.readsPerSecond }
+        if totalReadsPerSecond > 0 {
+            for index in keys.indices {
+                keys[index].share = min(1, keys[index].readsPerSecond / totalReadsPerSecond)
+            }
         }
-        .sorted { ($1.readsPerSecond, $0.cache, $0.key) < ($0.readsPerSecond, $1.cache, $1.key) }
+
+        return keys.sorted { left, right in
+            if left.readsPerSecond != right.readsPerSecond {
+                return left.readsPerSecond > right.readsPerSecond
+            }
+            return (left.cache, left.key) < (right.cache, right.key)
+        }
     }
 
     /// Sums the peers' read or load counts for each ten-second period, oldest first.
     func trend(_ path: KeyPath<PeerStatus, [UInt64]>) -> [UInt64] {
-        var sums: [UInt64] = []
-        for trend in reported.map({ $0[keyPath: path] }) {
-            while sums.count < trend.count {
-                sums.insert(0, at: 0)
-            }
+        let trends = reported.map { $0[keyPath: path] }
+        let periodCount = trends.map(\.count).max() ?? 0
+        var sums = [UInt64](repeating: 0, count: periodCount)
+        for trend in trends {
+            // All trends end now, but a peer that started recently has fewer periods.
+            let firstPeriod = periodCount - trend.count
             for (index, value) in trend.enumerated() {
-                sums[sums.count - trend.count + index] &+= value
+                sums[firstPeriod + index] &+= value
             }
         }
         return sums
+    }
+}
+
+extension PeerStatus {
+    /// The seconds by which to divide a count to get a rate. It is at least one, so that a peer that has just started shows no spike.
+    var rateWindow: Double { max(1, window) }
+
+    var readsPerSecond: Double {
+        let reads = caches.reduce(0) { $0 + Double($1.readCount) }
+        return reads / rateWindow
+    }
+
+    /// The fraction of the store's memory limit that is in use, 0...1.
+    var memoryUtilization: Double {
+        guard storeLimit > 0 else { return 0 }
+        return min(1, Double(storeBytes) / Double(storeLimit))
     }
 }

@@ -9,8 +9,13 @@ package struct HitRatios: Sendable, Hashable {
     /// - Parameter gained: The misses that would have been hits with double the memory.
     package init?(reads: Double, hits: Double, lost: Double, gained: Double) {
         guard reads > 0 else { return nil }
-        now = min(max(0, hits / reads), 1)
-        half = min(max(0, (hits - lost) / reads), now)
-        double = max(now, min((hits + gained) / reads, 1))
+        let measured = hits / reads
+        let withHalf = (hits - lost) / reads
+        let withDouble = (hits + gained) / reads
+
+        // The estimates come from samples, so keep them ordered and within 0...1.
+        now = min(max(0, measured), 1)
+        half = min(max(0, withHalf), now)
+        double = max(now, min(withDouble, 1))
     }
 }

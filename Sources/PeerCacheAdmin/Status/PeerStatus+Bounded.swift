@@ -4,55 +4,83 @@ extension PeerStatus {
     /// The maximum number of caches in a status. More would not fit in a frame.
     package static let cachesMax = 128
     package static let regionsMax = 16
+    private static let hotKeysMax = 20
+
+    /// The limits for reported numbers. Both are about a trillion, which no real peer reaches.
+    private static let integerMax: Int64 = 1 << 40
+    private static let floatingPointMax = 1e12
 
     /// A copy with clamped values. Whatever a peer reports, the values can be summed over a thousand peers and all caches without overflow.
     package var bounded: PeerStatus {
         var status = self
-        for path in [
+        let counts: [WritableKeyPath<PeerStatus, Int>] = [
             \.seconds, \.digestSeconds, \.ownedSlots, \.unsettled, \.owed, \.dirty, \.silent, \.storeBytes, \.storeLimit, \.entries,
             \.nearEntries, \.connections, \.loadersRunning, \.cachesLeftOut,
-        ] as [WritableKeyPath<PeerStatus, Int>] {
-            status[keyPath: path] = Self.bounded(status[keyPath: path])
+        ]
+        for count in counts {
+            status[keyPath: count] = Self.bounded(self[keyPath: count])
         }
         status.plainConnections = plainConnections.map(Self.bounded)
-        status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
-        status.window = max(1, window)
+        status.window = rateWindow
         status.evictions = Self.bounded(evictions)
+        status.hitsLostByHalf = hitsLostByHalf.map(Self.bounded)
+        status.hitsGainedByDouble = hitsGainedByDouble.map(Self.bounded)
+        status.redisClients = redisClients?.bounded
+
+        status.regions = regions.map { Array($0.prefix(Self.regionsMax)) }
         status.readTrend = readTrend.suffix(Self.trendMax).map(Self.bounded)
         status.loadTrend = loadTrend.suffix(Self.trendMax).map(Self.bounded)
-        status.hotKeys = Array(hotKeys.prefix(20))
-        status.redisClients = redisClients?.bounded
-        status.hitsLostByHalf = hitsLostByHalf.map { min(max(0, $0), 1e12) }
-        status.hitsGainedByDouble = hitsGainedByDouble.map { min(max(0, $0), 1e12) }
-        status.caches = caches.prefix(Self.cachesMax).map { cache in
-            var cache = cache
-            for path in [
-                \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes,
-            ] as [WritableKeyPath<Cache, UInt64>] {
-                cache[keyPath: path] = Self.bounded(cache[keyPath: path])
-            }
-            cache.reads = cache.reads.map(Self.bounded)
-            cache.loaders = cache.loaders.map(Self.bounded)
-            cache.entries = Self.bounded(cache.entries)
-            cache.bytes = Self.bounded(cache.bytes)
-            cache.evictions = cache.evictions.map(Self.bounded)
-            cache.costs = cache.costs.map { $0.bounded }
-            cache.audit = cache.audit.map {
-                Audit(checked: Self.bounded($0.checked), stale: Self.bounded($0.stale), oldestSeconds: Self.bounded($0.oldestSeconds))
-            }
-            cache.failure = cache.failure.map {
-                LoadFailure(
-                    text: String($0.text.prefix(LoadFailure.textMax)),
-                    seconds: Self.bounded($0.seconds),
-                    staleSeconds: Self.bounded($0.staleSeconds)
-                )
-            }
-            return cache
-        }
+        status.hotKeys = Array(hotKeys.prefix(Self.hotKeysMax))
+        status.caches = caches.prefix(Self.cachesMax).map(\.bounded)
         return status
     }
 
     static func bounded<Number: FixedWidthInteger>(_ value: Number) -> Number {
-        min(max(0, value), 1 << 40)
+        min(max(0, value), Number(clamping: integerMax))
+    }
+
+    static func bounded(_ value: Double) -> Double {
+        min(max(0, value), floatingPointMax)
+    }
+}
+
+extension PeerStatus.Cache {
+    fileprivate var bounded: PeerStatus.Cache {
+        var cache = self
+        let counts: [WritableKeyPath<PeerStatus.Cache, UInt64>] = [
+            \.near, \.own, \.peer, \.misses, \.loads, \.loadErrors, \.refused, \.writes,
+        ]
+        for count in counts {
+            cache[keyPath: count] = PeerStatus.bounded(self[keyPath: count])
+        }
+        cache.reads = reads.map(PeerStatus.bounded)
+        cache.loaders = loaders.map(PeerStatus.bounded)
+        cache.entries = PeerStatus.bounded(entries)
+        cache.bytes = PeerStatus.bounded(bytes)
+        cache.evictions = evictions.map(PeerStatus.bounded)
+        cache.costs = costs?.bounded
+        cache.audit = audit?.bounded
+        cache.failure = failure?.bounded
+        return cache
+    }
+}
+
+extension PeerStatus.Audit {
+    fileprivate var bounded: PeerStatus.Audit {
+        PeerStatus.Audit(
+            checked: PeerStatus.bounded(checked),
+            stale: PeerStatus.bounded(stale),
+            oldestSeconds: PeerStatus.bounded(oldestSeconds)
+        )
+    }
+}
+
+extension PeerStatus.LoadFailure {
+    fileprivate var bounded: PeerStatus.LoadFailure {
+        PeerStatus.LoadFailure(
+            text: String(text.prefix(Self.textMax)),
+            seconds: PeerStatus.bounded(seconds),
+            staleSeconds: PeerStatus.bounded(staleSeconds)
+        )
     }
 }

@@ -9,8 +9,9 @@ package struct PeerStatus: Codable, Sendable {
     package var seconds: Int
     /// The reasons why the peer is not ready. This is empty if it is ready.
     package var reasons: [String]
-    /// The hexadecimal digest of the peer's member list, and the number of seconds since the digest last changed.
+    /// The hexadecimal digest of the peer's member list.
     package var digest: String
+    /// The number of seconds since the digest last changed.
     package var digestSeconds: Int
     package var ownedSlots: Int
     /// The slot counts that `PeerSnapshot` documents as `slotsUnsettled`, `slotsOwed`, `slotsDirty` and `slotsSilent`.
@@ -42,8 +43,9 @@ package struct PeerStatus: Codable, Sendable {
     /// The numbers of reads and loads in each recent ten-second period, oldest first.
     package var readTrend: [UInt64]
     package var loadTrend: [UInt64]
-    /// The hits that would have been misses with half the memory, and the misses that would have been hits with double the memory.
+    /// The hits that would have been misses with half the memory.
     package var hitsLostByHalf: Double?
+    /// The misses that would have been hits with double the memory.
     package var hitsGainedByDouble: Double?
     /// The number of key and tag invalidations that no owner has acknowledged yet.
     package var unconfirmedRemovals: Int?
@@ -141,8 +143,9 @@ package struct PeerStatus: Codable, Sendable {
         package var loadErrors: UInt64
         package var refused: UInt64
         package var writes: UInt64
-        /// Latency histograms of reads that missed the near cache (``DurationBuckets/calls``) and of loads (``DurationBuckets/loads``).
+        /// The latency histogram of reads that missed the near cache, with the buckets of ``DurationBuckets/calls``.
         package var reads: [UInt64]
+        /// The latency histogram of loads, with the buckets of ``DurationBuckets/loads``.
         package var loaders: [UInt64]
         package var entries: Int
         package var bytes: Int
@@ -270,7 +273,7 @@ package struct PeerStatus: Codable, Sendable {
             RedisClients(
                 clients: PeerStatus.bounded(clients),
                 clientsMax: PeerStatus.bounded(clientsMax),
-                commandsPerSecond: min(max(0, commandsPerSecond), 1e12),
+                commandsPerSecond: PeerStatus.bounded(commandsPerSecond),
                 refusedConnections: PeerStatus.bounded(refusedConnections)
             )
         }

@@ -16,8 +16,8 @@ import PeerCacheTestTraits
         var text = ""
         let first = try #require(fixture.status.members.first)
         let documents = [
-            ("", page.overview), ("-peer", page.peer(id: first.id)?.1),
-            ("-cache", page.caches.first.flatMap { page.cache(name: $0.name)?.1 }),
+            ("", page.overview), ("-peer", page.peer(id: first.id)?.main),
+            ("-cache", page.caches.first.flatMap { page.cache(name: $0.name)?.main }),
             (
                 "-key",
                 page.key(
@@ -29,7 +29,7 @@ import PeerCacheTestTraits
         ]
         for (name, main) in documents {
             guard let main else { continue }
-            let document = page.document("shop – PeerCache", current: "/", nonce: "n", main).text
+            let document = page.document(.init(title: "shop – PeerCache", main: main), path: "/", nonce: "n").text
             text += document
             guard let folder = ProcessInfo.processInfo.environment["PEERCACHE_PAGES"] else { continue }
             try document.replacing("http-equiv=\"refresh\"", with: "name=\"r\"").write(
@@ -159,7 +159,7 @@ import PeerCacheTestTraits
         #expect(finding.detail.hasPrefix("The memory of web-2 is full. 7 entries per second"), "\(finding.detail)")
         #expect(page.overview.text.contains("7 evictions/s"))
         #expect(page.overview.text.contains("<td>7/s</td>"))
-        #expect(page.cache(name: "redis-5")?.1.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
+        #expect(page.cache(name: "redis-5")?.main.text.contains("<dt>Evictions</dt><dd>7/s</dd>") == true)
         // Evictions are no longer a problem once any peer has a loader for the cache, because that peer can reload the values.
         status.members[0].updateStatus { $0.caches[5].hasLoader = true }
         #expect(status.findings.allSatisfy { $0.level == .good })
@@ -199,7 +199,7 @@ import PeerCacheTestTraits
         var status = fixture.status
         status.members[0].updateStatus { $0.caches[2].keysAreSecret = true }
         let page = AdminPage(status, now: "")
-        for text in [page.overview.text, page.peer(id: status.members[1].id)?.1.text, page.cache(name: "sessions")?.1.text] {
+        for text in [page.overview.text, page.peer(id: status.members[1].id)?.main.text, page.cache(name: "sessions")?.main.text] {
             #expect(try !#require(text).contains(key))
         }
     }
@@ -216,7 +216,7 @@ import PeerCacheTestTraits
         var status = ClusterFixture.three.status
         func connections(_ plain: Int?) throws -> Bool {
             status.members[0].updateStatus { $0.plainConnections = plain }
-            let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).1.text
+            let text = try #require(AdminPage(status, now: "").peer(id: status.members[0].id)).main.text
             return text.contains("<dd>2\(plain.map { $0 == 0 ? ", encrypted" : ", \($0) not encrypted" } ?? "")</dd>")
         }
         for plain in [nil, 0, 1] as [Int?] {
@@ -243,7 +243,7 @@ import PeerCacheTestTraits
     @Test func unresponsivePeerHasAPage() throws {
         let status = ClusterFixture.deploy.status
         let page = AdminPage(status, now: "")
-        #expect(page.peer(id: status.members[5].id)?.1.text.contains("is not responding") == true)
+        #expect(page.peer(id: status.members[5].id)?.main.text.contains("is not responding") == true)
         #expect(page.peer(id: "nobody") == nil)
         #expect(page.cache(name: "none") == nil)
     }
