@@ -8,11 +8,26 @@ internal import PeerCacheCore
 struct BodyCollector: ResponseBodyWriter {
     struct TooLong: Error {}
 
+    /// The collected body. It is a reference, because writing the response consumes the collector.
     final class Body: Sendable {
         fileprivate struct State {
             var bytes = ByteBuffer()
             var trailers: HTTPFields?
             var isTooLong = false
+
+            mutating func append(_ buffer: ByteBuffer, bytesMax: Int) throws(TooLong) {
+                let remainingBytes = bytesMax - bytes.readableBytes
+                guard !isTooLong, buffer.readableBytes <= remainingBytes else {
+                    isTooLong = true
+                    throw TooLong()
+                }
+                // Most bodies consist of one buffer, so avoid copying it.
+                if bytes.readableBytes == 0 {
+                    bytes = buffer
+                } else {
+                    bytes.writeImmutableBuffer(buffer)
+                }
+            }
         }
 
         fileprivate let state = Lock(State())
@@ -26,21 +41,7 @@ struct BodyCollector: ResponseBodyWriter {
     let bytesMax: Int
 
     mutating func write(_ buffer: ByteBuffer) async throws {
-        let isTooLong = body.state.withLock { state in
-            state.isTooLong = state.isTooLong || buffer.readableBytes > bytesMax - state.bytes.readableBytes
-            if !state.isTooLong {
-                // Most bodies consist of one buffer, so avoid copying it.
-                if state.bytes.readableBytes == 0 {
-                    state.bytes = buffer
-                } else {
-                    state.bytes.writeImmutableBuffer(buffer)
-                }
-            }
-            return state.isTooLong
-        }
-        if isTooLong {
-            throw TooLong()
-        }
+        try body.state.withLock { try $0.append(buffer, bytesMax: bytesMax) }
     }
 
     consuming func finish(_ trailingHeaders: HTTPFields?) async throws {

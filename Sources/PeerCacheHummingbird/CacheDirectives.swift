@@ -3,6 +3,9 @@ internal import HTTPTypes
 
 /// The `Cache-Control` directives that apply to a shared cache (RFC 9111, RFC 5861). All durations are in seconds.
 struct CacheDirectives: Sendable, Hashable {
+    /// Longer durations are reduced to one year.
+    private static let secondsMax = 365 * 86_400
+
     var noStore = false
     var noCache = false
     var isPrivate = false
@@ -18,30 +21,40 @@ struct CacheDirectives: Sendable, Hashable {
     /// Parses `Cache-Control`. Unknown directives are ignored. So are quoted field lists: `private="a, b"` is treated as `private`.
     init(_ fields: HTTPFields) {
         for field in fields where field.name == .cacheControl {
-            var isQuoted = false
-            var isEscaped = false
-            let parts = field.value.utf8.split { byte in
-                if byte == UInt8(ascii: "\""), !isEscaped {
-                    isQuoted.toggle()
-                }
-                isEscaped = isQuoted && !isEscaped && byte == UInt8(ascii: "\\")
-                return byte == UInt8(ascii: ",") && !isQuoted
-            }
-            for part in parts {
-                add(part)
-            }
-            // An unterminated string may have swallowed a directive such as `private`, so caching is not safe.
-            if isQuoted {
-                noStore = true
-            }
+            add(list: field.value)
         }
     }
 
-    private mutating func add(_ part: Substring.UTF8View) {
-        let parts = part.split(separator: UInt8(ascii: "="), maxSplits: 1)
-        guard let first = parts.first else { return }
-        let value = parts.count > 1 ? parts[1] : nil
-        switch Substring(first).trimmed.lowercased() {
+    /// Splits a header's value at each comma that is not inside a quoted string, and adds the directives.
+    private mutating func add(list: String) {
+        var isQuoted = false
+        var isEscaped = false
+        let directives = list.utf8.split { byte in
+            if isEscaped {
+                isEscaped = false
+            } else if byte == UInt8(ascii: "\"") {
+                isQuoted.toggle()
+            } else if byte == UInt8(ascii: "\\") {
+                isEscaped = isQuoted
+            }
+            return byte == UInt8(ascii: ",") && !isQuoted
+        }
+        for directive in directives {
+            add(directive: directive)
+        }
+
+        // An unterminated string may have swallowed a directive such as `private`, so caching is not safe.
+        if isQuoted {
+            noStore = true
+        }
+    }
+
+    private mutating func add(directive: Substring.UTF8View) {
+        let parts = directive.split(separator: UInt8(ascii: "="), maxSplits: 1)
+        guard let name = parts.first else { return }
+        let value = parts.count > 1 ? Substring(parts[1]) : ""
+
+        switch Substring(name).trimmed.lowercased() {
         case "no-store":
             noStore = true
         case "no-cache":
@@ -66,11 +79,19 @@ struct CacheDirectives: Sendable, Hashable {
         }
     }
 
-    /// Parses `text` as seconds, capped at a year. Invalid text counts as zero. If the directive is repeated, the shortest duration wins.
-    private static func shorter(_ seconds: Int?, _ text: Substring.UTF8View?) -> Int {
-        let digits = Substring(text ?? "".utf8[...]).trimmed.filter { $0 != "\"" }
-        let isNumber = !digits.isEmpty && digits.utf8.allSatisfy { 48...57 ~= $0 }
-        return min(seconds ?? .max, isNumber ? min(Int(digits) ?? .max, 365 * 86_400) : 0)
+    /// Returns the shorter of an earlier value and the seconds in `text`, so that the shortest duration wins if a directive is repeated.
+    private static func shorter(_ earlier: Int?, _ text: Substring) -> Int {
+        min(earlier ?? .max, seconds(in: text))
+    }
+
+    /// Parses a number of seconds, which may be quoted. Invalid text counts as zero.
+    private static func seconds(in text: Substring) -> Int {
+        let digits = text.trimmed.filter { $0 != "\"" }
+        let asciiDigits = UInt8(ascii: "0")...UInt8(ascii: "9")
+        guard !digits.isEmpty, digits.utf8.allSatisfy(asciiDigits.contains) else { return 0 }
+        // The conversion can fail only because the number is too large.
+        guard let seconds = Int(digits) else { return secondsMax }
+        return min(seconds, secondsMax)
     }
 }
 #endif

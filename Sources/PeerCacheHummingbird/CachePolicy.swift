@@ -29,41 +29,61 @@ extension CachePolicy {
     /// Derives the policy from a response, or throws the reason why the response cannot be shared.
     /// - Parameter options: The cache's options. `ttl` is the default lifetime, and `staleFor` limits both stale windows.
     init(_ response: Response, to requestDirectives: RequestDirectives, _ options: CacheOptions) throws(BypassReason) {
-        let fields = response.headers
-        let directives = CacheDirectives(fields)
-        let needsExplicitLifetime: Bool
-        switch response.status.code {
-        case 200, 203, 204, 300, 301, 308, 404, 410:
-            needsExplicitLifetime = false
-        case 302, 303, 307:
-            needsExplicitLifetime = true
+        let directives = CacheDirectives(response.headers)
+        let allowsDefaultLifetime = try Self.allowsDefaultLifetime(response.status)
+        try Self.checkIsShareable(response.headers, directives)
+
+        let explicitSeconds = directives.sharedMaxAge ?? directives.maxAge
+        if let explicitSeconds {
+            guard explicitSeconds > 0 else { throw .cacheControl }
+            freshMilliseconds = UInt64(explicitSeconds) * 1000
+        } else {
+            guard allowsDefaultLifetime else { throw .status }
+            // Skip a response that has `Expires` but no `max-age`. That header is mostly used to mark a response as already expired.
+            guard !response.headers.contains(.expires) else { throw .expires }
+            guard let ttl = options.ttl, ttl.wholeMilliseconds > 0 else { throw .noLifetime }
+            freshMilliseconds = ttl.wholeMilliseconds
+        }
+
+        if directives.isPublic {
+            audience = .everyone
+        } else if explicitSeconds != nil {
+            audience = .withoutAuthorization
+        } else {
+            audience = .anonymous
+        }
+        guard audience.includes(requestDirectives) else { throw .credentials }
+
+        let staleMax = directives.mustRevalidate ? 0 : options.staleFor.wholeMilliseconds
+        staleWhileRevalidateMilliseconds = Self.staleWindow(seconds: directives.staleWhileRevalidate, millisecondsMax: staleMax)
+        staleIfErrorMilliseconds = Self.staleWindow(seconds: directives.staleIfError, millisecondsMax: staleMax)
+    }
+
+    /// Returns whether a response with this status may be cached without specifying a lifetime. Throws if it may never be cached.
+    private static func allowsDefaultLifetime(_ status: HTTPResponse.Status) throws(BypassReason) -> Bool {
+        switch status {
+        case .ok, .nonAuthoritativeInformation, .noContent, .multipleChoices, .movedPermanently, .permanentRedirect, .notFound, .gone:
+            return true
+        case .found, .seeOther, .temporaryRedirect:
+            return false
         default:
             throw .status
         }
+    }
+
+    /// Throws if one of the response's headers rules out caching, whatever its lifetime.
+    private static func checkIsShareable(_ fields: HTTPFields, _ directives: CacheDirectives) throws(BypassReason) {
         guard !directives.noStore, !directives.noCache, !directives.isPrivate else { throw .cacheControl }
         guard !fields.contains(.setCookie) else { throw .setCookie }
         guard fields.cacheTags.count <= ValueTags.countMax else { throw .tooManyTags }
         guard fields[.vary]?.contains("*") != true else { throw .vary }
         guard fields[.contentType]?.hasPrefix("text/event-stream") != true else { throw .eventStream }
-        let seconds = directives.sharedMaxAge ?? directives.maxAge
-        if let seconds {
-            guard seconds > 0 else { throw .cacheControl }
-            freshMilliseconds = UInt64(seconds) * 1000
-        } else {
-            guard !needsExplicitLifetime else { throw .status }
-            // Skip a response that has `Expires` but no `max-age`. That header is mostly used to mark a response as already expired.
-            guard !fields.contains(.expires) else { throw .expires }
-            guard let ttl = options.ttl, ttl.wholeMilliseconds > 0 else { throw .noLifetime }
-            freshMilliseconds = ttl.wholeMilliseconds
-        }
-        audience = directives.isPublic ? .everyone : seconds == nil ? .anonymous : .withoutAuthorization
-        guard audience.includes(requestDirectives) else { throw .credentials }
-        func bounded(_ seconds: Int?) -> UInt64 {
-            guard !directives.mustRevalidate else { return 0 }
-            return min(seconds.map { UInt64($0) * 1000 } ?? .max, options.staleFor.wholeMilliseconds)
-        }
-        staleWhileRevalidateMilliseconds = bounded(directives.staleWhileRevalidate)
-        staleIfErrorMilliseconds = bounded(directives.staleIfError)
+    }
+
+    /// Returns a stale window in milliseconds. The maximum also applies if the response specifies no window.
+    private static func staleWindow(seconds: Int?, millisecondsMax: UInt64) -> UInt64 {
+        guard let seconds else { return millisecondsMax }
+        return min(UInt64(seconds) * 1000, millisecondsMax)
     }
 }
 
@@ -80,12 +100,19 @@ extension CachePolicy.Audience {
     }
 }
 
+extension CachePolicy {
+    /// The limit for lifetimes and ages. It is about 35,000 years, and keeps sums of milliseconds from overflowing.
+    static let secondsMax: UInt64 = 1 << 40
+}
+
 extension Duration {
     /// The duration in whole milliseconds, or zero if it is negative.
     var wholeMilliseconds: UInt64 {
         let (seconds, attoseconds) = components
         guard seconds >= 0, attoseconds >= 0 else { return 0 }
-        return UInt64(min(seconds, 1 << 40)) * 1000 + UInt64(attoseconds / 1_000_000_000_000_000)
+        let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
+        let wholeSeconds = min(UInt64(seconds), CachePolicy.secondsMax)
+        return wholeSeconds * 1000 + UInt64(attoseconds / attosecondsPerMillisecond)
     }
 }
 #endif

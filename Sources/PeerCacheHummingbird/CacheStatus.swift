@@ -5,25 +5,28 @@ internal import PeerCache
 
 extension HTTPField.Name {
     /// The header in which caches report how they handled a request (RFC 9211).
-    static let cacheStatus = Self("Cache-Status")!
+    static let cacheStatus = Self("Cache-Status")!  // The literal is a valid field name.
 }
 
 extension Response {
     /// Returns the response with a `Cache-Status` header that says why the request was forwarded to the handler.
-    func forwarded(_ directives: RequestDirectives, _ reason: MissReason?) -> Response {
+    func forwarded(_ directives: RequestDirectives, reason: MissReason?) -> Response {
+        if directives.requiresRefresh {
+            return addingCacheStatus("fwd=request")
+        }
+        guard let reason else {
+            return addingCacheStatus("fwd=miss")
+        }
         let forward =
             switch reason {
-            case _ where directives.requiresRefresh:
-                "request"
-            case .neverHeld?:
+            case .neverHeld:
                 "uri-miss"
-            case .expired?:
+            case .expired:
                 "stale"
-            case .evicted?, .removed?, .removedByTag?, .undecodable?, .ownerLost?, nil:
+            case .evicted, .removed, .removedByTag, .undecodable, .ownerLost:
                 "miss"
             }
-        let detail = directives.requiresRefresh ? "" : reason.map { "; detail=\($0.rawValue)" } ?? ""
-        return addingCacheStatus("fwd=\(forward)\(detail)")
+        return addingCacheStatus("fwd=\(forward); detail=\(reason.rawValue)")
     }
 
     /// Returns the response with a `Cache-Status` header that says why the cache was bypassed.

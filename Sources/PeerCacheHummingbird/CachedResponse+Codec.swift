@@ -13,92 +13,160 @@ extension ValueCodec<CachedResponse> {
         name: "response-1",
         encode: { cached in
             var bytes = ByteBuffer()
-            switch cached {
-            case .uncacheable:
-                bytes.writeInteger(0 as UInt8)
-            // Older peers read only the first byte, so they decode `.tooLarge` as `.uncacheable`.
-            case .tooLarge:
-                bytes.writeMultipleIntegers(0 as UInt8, 1 as UInt8)
-            case .varies(let variants):
-                bytes.writeMultipleIntegers(1 as UInt8, variants.id, UInt16(clamping: variants.headerNames.count))
-                for name in variants.headerNames {
-                    try bytes.write(short: name.rawName)
-                }
-            case .page(let page):
-                let policy = page.policy
-                let staleIfError = policy.staleIfErrorMilliseconds
-                var fields = page.response.headers
-                // Store the scheme in a `Connection` header. This is safe because all PeerCache versions drop that header when decoding.
-                fields[.connection] = page.scheme
-                bytes.reserveCapacity(page.body.readableBytes + 1024)
-                bytes.writeMultipleIntegers(2 as UInt8, policy.audience.rawValue, page.generatedAt)
-                bytes.writeMultipleIntegers(policy.freshMilliseconds, policy.staleWhileRevalidateMilliseconds, staleIfError)
-                bytes.writeInteger(UInt16(clamping: page.status.code))
-                try bytes.write(short: page.status.reasonPhrase)
-                bytes.writeInteger(UInt16(clamping: fields.count))
-                for field in fields {
-                    try bytes.write(short: field.name.rawName)
-                    _ = try field.withUnsafeBytesOfValue { value in
-                        try bytes.writeLengthPrefixed(as: UInt32.self) { $0.writeBytes(value) }
-                    }
-                }
-                bytes.writeImmutableBuffer(page.body)
-            }
+            try bytes.writeCachedResponse(cached)
             return bytes
         },
         decode: { bytes in
             var bytes = bytes
-            switch bytes.readInteger(as: UInt8.self) {
-            case 0:
-                return bytes.readableBytes == 0 ? .uncacheable : .tooLarge
-            case 1:
-                guard let (id, count) = bytes.readMultipleIntegers(as: (UInt64, UInt16).self) else { throw MalformedResponseError() }
-                return .varies(Variants(id: id, headerNames: try (0..<count).map { _ in try bytes.readFieldName() }))
-            case 2:
-                return .page(try bytes.readPage())
-            default:
-                throw MalformedResponseError()
-            }
+            return try bytes.readCachedResponse()
         }
     )
 }
 
+/// The first byte of an encoded ``CachedResponse``.
+private enum EntryKind: UInt8 {
+    case uncacheable = 0
+    case varies = 1
+    case page = 2
+}
+
+// MARK: Encoding
+
 extension ByteBuffer {
-    fileprivate mutating func write(short text: String) throws {
+    /// The byte that follows ``EntryKind/uncacheable`` if the body was too large. Older peers read only the first byte, so they decode
+    /// `.tooLarge` as `.uncacheable`.
+    private static let tooLargeSuffix: UInt8 = 1
+    /// The space to reserve for everything that precedes a page's body.
+    private static let typicalHeadBytes = 1024
+
+    fileprivate mutating func writeCachedResponse(_ cached: CachedResponse) throws {
+        switch cached {
+        case .uncacheable:
+            writeInteger(EntryKind.uncacheable.rawValue)
+        case .tooLarge:
+            writeMultipleIntegers(EntryKind.uncacheable.rawValue, Self.tooLargeSuffix)
+        case .varies(let variants):
+            writeMultipleIntegers(EntryKind.varies.rawValue, variants.id, UInt16(clamping: variants.headerNames.count))
+            for name in variants.headerNames {
+                try writeShortString(name.rawName)
+            }
+        case .page(let page):
+            reserveCapacity(page.body.readableBytes + Self.typicalHeadBytes)
+            writeInteger(EntryKind.page.rawValue)
+            try writePage(page)
+        }
+    }
+
+    private mutating func writePage(_ page: Page) throws {
+        let policy = page.policy
+        writeMultipleIntegers(policy.audience.rawValue, page.generatedAt)
+        writeMultipleIntegers(policy.freshMilliseconds, policy.staleWhileRevalidateMilliseconds, policy.staleIfErrorMilliseconds)
+
+        writeInteger(UInt16(clamping: page.status.code))
+        try writeShortString(page.status.reasonPhrase)
+
+        var fields = page.response.headers
+        // Store the scheme in a `Connection` header. This is safe because all PeerCache versions drop that header when decoding.
+        fields[.connection] = page.scheme
+        try writeFields(fields)
+
+        writeImmutableBuffer(page.body)
+    }
+
+    private mutating func writeFields(_ fields: HTTPFields) throws {
+        writeInteger(UInt16(clamping: fields.count))
+        for field in fields {
+            try writeShortString(field.name.rawName)
+            _ = try field.withUnsafeBytesOfValue { value in
+                try writeLengthPrefixed(as: UInt32.self) { $0.writeBytes(value) }
+            }
+        }
+    }
+
+    private mutating func writeShortString(_ text: String) throws {
         try writeLengthPrefixed(as: UInt16.self) { $0.writeString(text) }
     }
+}
 
-    fileprivate mutating func readShortString() throws -> String {
-        guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }
-        return String(buffer: slice)
+// MARK: Decoding
+
+extension ByteBuffer {
+    /// A page's durations must be below this limit, so that adding two of them cannot overflow.
+    private static let millisecondsLimit: UInt64 = 1 << 62
+    private static let finalStatusCodes = 200..<600
+
+    fileprivate mutating func readCachedResponse() throws -> CachedResponse {
+        switch EntryKind(rawValue: try readRequiredInteger(as: UInt8.self)) {
+        case .uncacheable:
+            return readableBytes == 0 ? .uncacheable : .tooLarge
+        case .varies:
+            return .varies(try readVariants())
+        case .page:
+            return .page(try readPage())
+        case nil:
+            throw MalformedResponseError()
+        }
     }
 
-    fileprivate mutating func readFieldName() throws -> HTTPField.Name {
-        guard let name = HTTPField.Name(try readShortString()) else { throw MalformedResponseError() }
-        return name
+    private mutating func readVariants() throws -> Variants {
+        let id = try readRequiredInteger(as: UInt64.self)
+        let count = try readRequiredInteger(as: UInt16.self)
+        let names = try (0..<count).map { _ in try readFieldName() }
+        return Variants(id: id, headerNames: names)
     }
 
-    fileprivate mutating func readPage() throws -> Page {
-        guard let (audience, generatedAt) = readMultipleIntegers(as: (UInt8, UInt64).self),
-            let audience = CachePolicy.Audience(rawValue: audience),
-            let (fresh, stale, ifError) = readMultipleIntegers(as: (UInt64, UInt64, UInt64).self),
-            max(fresh, stale, ifError) < 1 << 62, let code = readInteger(as: UInt16.self), 200..<600 ~= code
-        else { throw MalformedResponseError() }
+    private mutating func readPage() throws -> Page {
+        let rawAudience = try readRequiredInteger(as: UInt8.self)
+        guard let audience = CachePolicy.Audience(rawValue: rawAudience) else { throw MalformedResponseError() }
+        let generatedAt = try readRequiredInteger(as: UInt64.self)
         let policy = CachePolicy(
             audience: audience,
-            freshMilliseconds: fresh,
-            staleWhileRevalidateMilliseconds: stale,
-            staleIfErrorMilliseconds: ifError
+            freshMilliseconds: try readMilliseconds(),
+            staleWhileRevalidateMilliseconds: try readMilliseconds(),
+            staleIfErrorMilliseconds: try readMilliseconds()
         )
-        let status = HTTPResponse.Status(code: Int(code), reasonPhrase: try readShortString())
-        guard let count = readInteger(as: UInt16.self), count < UInt16.max else { throw MalformedResponseError() }
+
+        let code = Int(try readRequiredInteger(as: UInt16.self))
+        guard Self.finalStatusCodes.contains(code) else { throw MalformedResponseError() }
+        let status = HTTPResponse.Status(code: code, reasonPhrase: try readShortString())
+
+        let fields = try readFields()
+        return Page(status: status, fields: fields, body: self, policy: policy, generatedAt: generatedAt, scheme: fields[.connection])
+    }
+
+    private mutating func readFields() throws -> HTTPFields {
+        let count = try readRequiredInteger(as: UInt16.self)
+        // The encoder clamps the count, so the largest value may be inexact.
+        guard count < UInt16.max else { throw MalformedResponseError() }
+
         var fields = HTTPFields()
         for _ in 0..<count {
             let name = try readFieldName()
             guard let value = readLengthPrefixedSlice(as: UInt32.self) else { throw MalformedResponseError() }
             fields.append(HTTPField(name: name, lenientValue: value.readableBytesView))
         }
-        return Page(status: status, fields: fields, body: self, policy: policy, generatedAt: generatedAt, scheme: fields[.connection])
+        return fields
+    }
+
+    private mutating func readMilliseconds() throws -> UInt64 {
+        let milliseconds = try readRequiredInteger(as: UInt64.self)
+        guard milliseconds < Self.millisecondsLimit else { throw MalformedResponseError() }
+        return milliseconds
+    }
+
+    private mutating func readRequiredInteger<Value: FixedWidthInteger>(as type: Value.Type) throws -> Value {
+        guard let value = readInteger(as: type) else { throw MalformedResponseError() }
+        return value
+    }
+
+    private mutating func readShortString() throws -> String {
+        guard let slice = readLengthPrefixedSlice(as: UInt16.self) else { throw MalformedResponseError() }
+        return String(buffer: slice)
+    }
+
+    private mutating func readFieldName() throws -> HTTPField.Name {
+        guard let name = HTTPField.Name(try readShortString()) else { throw MalformedResponseError() }
+        return name
     }
 }
 #endif

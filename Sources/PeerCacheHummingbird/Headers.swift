@@ -2,6 +2,7 @@
 public import HTTPTypes
 
 extension Substring {
+    /// The text without leading and trailing spaces and tabs, which HTTP allows around the items of a list.
     var trimmed: Substring {
         let isBlank = { (character: Character) in character == " " || character == "\t" }
         guard let last = lastIndex(where: { !isBlank($0) }) else { return "" }
@@ -17,7 +18,8 @@ extension HTTPField.Name {
 extension HTTPFields {
     /// The request headers that `Vary` lists.
     var vary: [HTTPField.Name] {
-        self[values: .vary].flatMap { $0.split(separator: ",") }.compactMap { HTTPField.Name(String($0.trimmed)) }
+        let names = self[values: .vary].flatMap { $0.split(separator: ",") }
+        return names.compactMap { HTTPField.Name(String($0.trimmed)) }
     }
 
     /// The tags in `Cache-Tag`, without duplicates.
@@ -25,8 +27,12 @@ extension HTTPFields {
         var tags: [String] = []
         var seen: Set<String> = []
         for list in self[values: .cacheTag] {
-            for tag in list.split(whereSeparator: { ", \t".contains($0) }).map(String.init) where seen.insert(tag).inserted {
-                tags.append(tag)
+            for part in list.split(whereSeparator: { ", \t".contains($0) }) {
+                let tag = String(part)
+                let (isNew, _) = seen.insert(tag)
+                if isNew {
+                    tags.append(tag)
+                }
             }
         }
         return tags

@@ -6,6 +6,13 @@ internal import PeerCacheCore
 
 /// A cached response that is ready to send. The near cache keeps the decoded object, so a hit needs no further decoding.
 final class Page: Sendable {
+    /// A copy of the response with `Age` and `Cache-Status` headers added.
+    private struct AgedResponse {
+        /// The age that the headers state, or nil if they have not been added yet.
+        var seconds: UInt64?
+        var response: Response
+    }
+
     let response: Response
     let body: ByteBuffer
     let policy: CachePolicy
@@ -16,53 +23,47 @@ final class Page: Sendable {
     /// The entity tag, without the `W/` prefix of a weak tag.
     let entityTag: Substring
     let lastModified: HTTPDate?
-    /// A copy of the response with `Age` and `Cache-Status` headers added. The headers are updated when the age in seconds changes.
-    private let responseWithAge: Lock<(seconds: UInt64, response: Response)>
+    /// The response for hits. Its headers are updated only when the age in seconds changes.
+    private let agedResponse: Lock<AgedResponse>
 
     var status: HTTPResponse.Status { response.status }
 
     /// Creates a page. It removes hop-by-hop headers from `fields`, and adds an `ETag` to a 200 response that has none.
     init(status: HTTPResponse.Status, fields: HTTPFields, body: ByteBuffer, policy: CachePolicy, generatedAt: UInt64, scheme: String?) {
         var fields = fields
-        // Remove the hop-by-hop headers (RFC 9111, section 3.1) and the headers that are added when the page is sent.
-        fields.removeAll { field in
-            switch field.name {
-            case .connection, .transferEncoding, .trailer, .upgrade, .te, .date, .age:
-                true
-            default:
-                field.name.canonicalName == "keep-alive"
-            }
-        }
+        fields.removeAll { !Self.isStored($0.name) }
         if !fields.contains(.eTag), status == .ok {
+            let hash = body.withUnsafeReadableBytes { publicHash($0) }
             // Use a weak tag, because other middleware may still compress the body.
-            fields[.eTag] = "W/\"\(String(body.withUnsafeReadableBytes { publicHash($0) }, radix: 36))\""
+            fields[.eTag] = "W/\"\(String(hash, radix: 36))\""
         }
+
         let response = Response(status: status, headers: fields, body: ResponseBody(byteBuffer: body))
         self.response = response
         self.body = body
         self.policy = policy
         self.generatedAt = generatedAt
         self.scheme = scheme
-        entityTag = (fields[.eTag] ?? "")[...].withoutWeakPrefix
+        entityTag = Substring(fields[.eTag] ?? "").withoutWeakPrefix
         lastModified = fields[.lastModified].flatMap(HTTPDate.init)
-        responseWithAge = Lock((.max, response))
+        agedResponse = Lock(AgedResponse(response: response))
+    }
+
+    /// Returns false for the hop-by-hop headers (RFC 9111, section 3.1), and for the headers that are added when the page is sent.
+    private static func isStored(_ name: HTTPField.Name) -> Bool {
+        switch name {
+        case .connection, .transferEncoding, .trailer, .upgrade, .te, .date, .age:
+            false
+        default:
+            name.canonicalName != "keep-alive"
+        }
     }
 
     /// Returns the response for a request. Pass nil for `now` if the page was just generated for this request.
     func makeResponse(to request: Request, _ directives: RequestDirectives, now: UInt64?) -> Response {
         var result = response
         if let now {
-            let seconds = age(now) / 1000
-            result = responseWithAge.withLock { aged in
-                if aged.seconds != seconds {
-                    aged.seconds = seconds
-                    aged.response.headers[.age] = String(seconds)
-                    // A negative value means that the page is stale.
-                    let ttl = Int64(policy.freshMilliseconds / 1000) - Int64(seconds)
-                    aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(ttl)"]
-                }
-                return aged.response
-            }
+            result = hitResponse(ageSeconds: age(now) / 1000)
         }
         if directives.isNotModified(self, request) {
             result.headers.removeAll { $0.name == .contentType || $0.name == .contentEncoding }
@@ -71,11 +72,28 @@ final class Page: Sendable {
         return directives.isHead ? result.createHeadResponse() : result
     }
 
-    /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, this is true unless the page is a redirect.
-    func matchesScheme(of directives: RequestDirectives) -> Bool {
-        scheme.map { $0 == directives.scheme } ?? (status.kind != .redirection)
+    private func hitResponse(ageSeconds: UInt64) -> Response {
+        agedResponse.withLock { aged in
+            if aged.seconds != ageSeconds {
+                aged.seconds = ageSeconds
+                aged.response.headers[.age] = String(ageSeconds)
+                // A negative value means that the page is stale.
+                let ttl = Int64(policy.freshMilliseconds / 1000) - Int64(ageSeconds)
+                aged.response.headers[values: .cacheStatus] = response.headers[values: .cacheStatus] + ["PeerCache; hit; ttl=\(ttl)"]
+            }
+            return aged.response
+        }
     }
 
+    /// Whether the page may be sent for the request's scheme. If the page's scheme is unknown, this is true unless the page is a redirect.
+    func matchesScheme(of directives: RequestDirectives) -> Bool {
+        guard let scheme else {
+            return status.kind != .redirection
+        }
+        return scheme == directives.scheme
+    }
+
+    /// Returns the page's age in milliseconds. It is zero if the page comes from a peer whose clock is ahead.
     private func age(_ now: UInt64) -> UInt64 {
         now > generatedAt ? now - generatedAt : 0
     }

@@ -50,7 +50,8 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// - Parameter expires: The time to live. If nil, the `ttl` option applies, so by default the value never expires.
     /// - Throws: `PersistError.duplicate` if the key already has a value.
     public func create(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        guard try await store.setIfAbsent(key, value, ttl: expires) else { throw PersistError.duplicate }
+        let wasStored = try await store.setIfAbsent(key, value, ttl: expires)
+        guard wasStored else { throw PersistError.duplicate }
     }
 
     /// Stores a value, replacing any existing one.
@@ -59,10 +60,11 @@ public struct PeerCachePersistDriver: PersistDriver {
     /// with `expires: nil` are therefore ignored. They are ignored until the value would have expired, but for at most ten minutes.
     /// - Parameter expires: The time to live. If nil, an existing value keeps its expiry, and a new value uses the `ttl` option.
     public func set(key: String, value: some Codable & Sendable, expires: Duration?) async throws {
-        guard let expires else {
-            return try await store.writeBack(key, value)
+        if let expires {
+            try await store.set(key, value, ttl: expires)
+        } else {
+            try await store.writeBack(key, value)
         }
-        try await store.set(key, value, ttl: expires)
     }
 
     /// Returns the value of a key, or nil if it is missing or has expired.

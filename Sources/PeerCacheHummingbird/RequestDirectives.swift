@@ -27,47 +27,103 @@ struct RequestDirectives {
             return nil
         }
         for field in request.headers {
-            let name = field.name.canonicalName
-            // Compare lengths first, which rules out most names cheaply.
-            switch name.utf8.count {
-            case 5 where name == "range", 8 where name == "if-match", 19 where name == "if-unmodified-since":
+            switch RelevantHeader(field.name) {
+            case .range, .ifMatch, .ifUnmodifiedSince, .transferEncoding:
                 return nil
-            case 6 where name == "cookie":
+            case .contentLength:
+                guard field.value == "0" else { return nil }
+            case .cookie:
                 hasCookie = true
-            case 9 where name == "forwarded":
-                for pair in field.value.lowercased().split(whereSeparator: { $0 == ";" || $0 == "," }).map(\.trimmed)
-                where pair.hasPrefix("proto=") {
-                    scheme += " f=\(pair.dropFirst("proto=".count))"
-                }
-            case 17 where name == "x-forwarded-proto":
-                scheme += " x=" + field.value
-            case 13 where name == "authorization":
+            case .authorization:
                 hasAuthorization = true
-            case 13 where name == "cache-control":
-                let directives = CacheDirectives(request.headers)
-                if directives.noStore {
-                    return nil
-                }
-                requiresRefresh = directives.noCache || directives.maxAge == 0
-            case 13 where name == "if-none-match", 17 where name == "if-modified-since":
+            case .ifNoneMatch, .ifModifiedSince:
                 isConditional = true
-            case 14 where name == "content-length" && field.value != "0", 17 where name == "transfer-encoding":
-                return nil
-            default:
+            case .cacheControl:
+                let directives = CacheDirectives(request.headers)
+                guard !directives.noStore else { return nil }
+                requiresRefresh = directives.noCache || directives.maxAge == 0
+            case .forwarded:
+                addSchemes(fromForwarded: field.value)
+            case .forwardedProto:
+                scheme += " x=" + field.value
+            case nil:
                 break
             }
+        }
+    }
+
+    /// Appends the `proto` parameters of a `Forwarded` header (RFC 7239) to ``scheme``.
+    private mutating func addSchemes(fromForwarded value: String) {
+        let prefix = "proto="
+        let parameters = value.lowercased().split { $0 == ";" || $0 == "," }
+        for parameter in parameters.map(\.trimmed) where parameter.hasPrefix(prefix) {
+            scheme += " f=\(parameter.dropFirst(prefix.count))"
         }
     }
 
     /// Whether the request's conditional headers show that the client already has the page (RFC 9110, section 13.1).
     func isNotModified(_ page: Page, _ request: Request) -> Bool {
         guard isConditional, page.status == .ok else { return false }
-        let tags = request.headers[values: .ifNoneMatch]
-        guard tags.isEmpty else {
-            return tags.contains { list in list.entityTags.contains { $0 == "*" || $0.withoutWeakPrefix == page.entityTag } }
+
+        // `If-None-Match` takes precedence over `If-Modified-Since`.
+        let tagLists = request.headers[values: .ifNoneMatch]
+        if !tagLists.isEmpty {
+            return tagLists.contains { list in
+                list.entityTags.contains { tag in tag == "*" || tag.withoutWeakPrefix == page.entityTag }
+            }
         }
+
         guard let modified = page.lastModified, let since = request.headers[.ifModifiedSince].flatMap(HTTPDate.init) else { return false }
         return modified <= since
+    }
+}
+
+/// The request headers that affect caching.
+private enum RelevantHeader {
+    case range
+    case cookie
+    case ifMatch
+    case forwarded
+    case authorization
+    case cacheControl
+    case ifNoneMatch
+    case contentLength
+    case ifModifiedSince
+    case transferEncoding
+    case forwardedProto
+    case ifUnmodifiedSince
+
+    init?(_ fieldName: HTTPField.Name) {
+        let name = fieldName.canonicalName
+        // This runs for every header of every request. Switch on the name's length first, which rules out most names cheaply.
+        switch name.utf8.count {
+        case 5 where name == "range":
+            self = .range
+        case 6 where name == "cookie":
+            self = .cookie
+        case 8 where name == "if-match":
+            self = .ifMatch
+        case 9 where name == "forwarded":
+            self = .forwarded
+        case 13 where name == "authorization":
+            self = .authorization
+        case 13 where name == "cache-control":
+            self = .cacheControl
+        case 13 where name == "if-none-match":
+            self = .ifNoneMatch
+        case 14 where name == "content-length":
+            self = .contentLength
+        case 17 where name == "if-modified-since":
+            self = .ifModifiedSince
+        case 17 where name == "transfer-encoding":
+            self = .transferEncoding
+        case 17 where name == "x-forwarded-proto":
+            self = .forwardedProto
+        case 19 where name == "if-unmodified-since":
+            self = .ifUnmodifiedSince
+        default:
+            return nil
+        }
     }
 }
 
@@ -75,12 +131,13 @@ extension String {
     /// The entity tags in an `If-None-Match` header. A quoted tag may contain commas.
     fileprivate var entityTags: [Substring] {
         var isQuoted = false
-        return split { character in
+        let tags = split { character in
             if character == "\"" {
                 isQuoted.toggle()
             }
             return character == "," && !isQuoted
-        }.map(\.trimmed)
+        }
+        return tags.map(\.trimmed)
     }
 }
 

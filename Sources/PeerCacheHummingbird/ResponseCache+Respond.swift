@@ -1,125 +1,190 @@
 #if Hummingbird
 internal import HTTPTypes
 internal import Hummingbird
-internal import NIOCore
 internal import PeerCache
-internal import PeerCacheCore
 internal import PeerCacheTransport
 
 extension ResponseCache {
     /// The time to live of a marker, which is an entry that marks a URL as uncacheable or as having variants. When a marker expires,
     /// concurrent requests wait for one handler call to store a new marker. An uncacheable marker is removed early if the URL returns a
     /// cacheable response.
-    private static let markerTTL = Duration.seconds(86_400)
-    /// The time to live of a `tooLarge` marker. While a URL has this marker, a body of unknown length is streamed instead of cached.
-    private static let streamingMarkerTTL = Duration.seconds(3_600)
-    /// How long a stale page is served after an error before the handler is retried.
-    private static let pauseAfterError = Duration.seconds(2)
+    static let markerTTL = Duration.seconds(86_400)
     /// The maximum number of cache lookups per request. A request looks up the URL and its variant, and may repeat both after a removal.
     private static let lookupsMax = 6
+    /// How long a request waits before it looks again if it has found a page that is too stale to serve.
+    private static let stalePageRetryDelay = Duration.milliseconds(5)
+
+    /// The state that a request carries from one cache lookup to the next.
+    private struct Lookup {
+        let urlKey: String
+        /// The key to look up next. It is the URL's key until the request has found the URL's variants.
+        var key: String
+        var variants: Variants?
+        /// When the request first invalidated a page because the client demands a new response. Pages generated since then are new enough.
+        var refreshStartedAt: UInt64?
+        /// The page that this request removed because it was too stale. See ``PageLoad/removedPage``.
+        var removedPage: Page?
+    }
+
+    /// What a request does after a cache lookup.
+    private enum NextStep {
+        case respond(Response)
+        case lookUpAgain
+        /// Call the handler without caching its response.
+        case callHandler
+    }
 
     /// Serves a request from the cache, or from the handler on a miss.
     /// - Parameter handler: Generates the response. It is called a second time to stream a body that turns out to be too large.
     func respond(
-        _ request: Request,
-        _ directives: RequestDirectives,
-        _ urlKey: String,
-        by handler: (Request) async throws -> Response
+        to request: Request,
+        directives: RequestDirectives,
+        urlKey: String,
+        handler: (Request) async throws -> Response
     ) async throws -> Response {
-        var key = urlKey
-        var variants: Variants?
-        var startedAt: UInt64?
-        var removed: Page?
+        var lookup = Lookup(urlKey: urlKey, key: urlKey)
         for _ in 0..<Self.lookupsMax {
-            var load: Load?
-            var cached: CachedResponse?
-            do {
-                if directives.isHead {
-                    cached = try await pages.get(key)
-                } else {
-                    cached = try await pages.getOrLoadWithFallback(key) { old in
-                        // Create the `Load` only on a miss, because copying its fields costs more than a cache hit.
-                        var newLoad = Load(cache: self, directives: directives, urlKey: urlKey, variants: variants, removedPage: removed)
-                        defer { load = newLoad }
-                        return try await newLoad.run(request, replacing: old, by: handler)
-                    }
-                }
-            } catch {
-                if let result = load?.respond {
-                    return try result.get()
-                }
-                try Task.checkCancellation()
-                if removed == nil, let old = load?.removedPage {
-                    removed = old
-                    continue
-                }
-                // Mark the URL as uncacheable, so that later requests do not also wait for the slow handler.
-                if (error as? PeerCacheError)?.code == .loadTimedOut {
-                    try? await pages.set(key, .uncacheable, ttl: Self.markerTTL)
-                }
-                // The cache is unavailable, so fall back to the handler.
-                break
-            }
-            if let result = load?.respond {
-                return try result.get().forwarded(directives, pages.lastMiss(key))
-            }
-            switch cached {
-            case .page(let page) where !page.matchesScheme(of: directives):
-                // The cached page was generated for another scheme. From now on, store one variant per scheme. Variants are used instead of
-                // separate keys, because removing the URL also removes all of its variants.
-                let byScheme = Variants(headerNames: [])
-                guard variants == nil, let variant = byScheme.key(urlKey, request, directives),
-                    (try? await pages.set(urlKey, .varies(byScheme), ttl: Self.markerTTL)) != nil
-                else {
-                    return try await handler(request)
-                }
-                key = variant
-                variants = byScheme
-            case .page(let page):
-                let now = now
-                guard page.policy.audience.includes(directives) else {
-                    return try await handler(request)
-                }
-                if directives.requiresRefresh, page.generatedAt < startedAt ?? now {
-                    startedAt = startedAt ?? now
-                    await pages.invalidate(key)
-                } else if page.isUsable(now) {
-                    return page.makeResponse(to: request, directives, now: now)
-                } else {
-                    // The page is too stale to serve. The request that is regenerating it will remove it shortly, so wait and look again.
-                    try await ClusterClock.sleep(for: .milliseconds(5))
-                }
-            case .varies(let found):
-                guard let variant = found.key(urlKey, request, directives) else {
-                    return try await handler(request)
-                }
-                key = variant
-                variants = found
-            case .uncacheable:
-                return try await bypass(request, directives, key, by: handler)
-            case .tooLarge:
-                return try await bypass(request, directives, key, assumesTooLarge: true, by: handler)
-            case nil:
+            switch try await lookUp(&lookup, request, directives, handler: handler) {
+            case .respond(let response):
+                return response
+            case .lookUpAgain:
+                continue
+            case .callHandler:
                 return try await handler(request)
             }
         }
         return try await handler(request)
     }
 
-    /// Calls the handler directly. If the response is cacheable, clears the URL's uncacheable marker so that the next response is cached.
-    /// - Parameter assumesTooLarge: Whether to assume that a body of unknown length is too large.
-    private func bypass(
+    /// Reads the lookup's key, which calls the handler on a miss, and decides what to do with the result.
+    private func lookUp(
+        _ lookup: inout Lookup,
         _ request: Request,
         _ directives: RequestDirectives,
-        _ key: String,
-        assumesTooLarge: Bool = false,
-        by handler: (Request) async throws -> Response
-    ) async throws -> Response {
-        let response = try await handler(request)
+        handler: (Request) async throws -> Response
+    ) async throws -> NextStep {
+        var load: PageLoad?
+        let cached: CachedResponse?
+        do {
+            if directives.isHead {
+                cached = try await pages.get(lookup.key)
+            } else {
+                cached = try await pages.getOrLoadWithFallback(lookup.key) { old in
+                    // Create the `PageLoad` only on a miss, because copying its fields costs more than a cache hit.
+                    var newLoad = PageLoad(
+                        cache: self,
+                        request: request,
+                        directives: directives,
+                        urlKey: lookup.urlKey,
+                        variants: lookup.variants,
+                        removedPage: lookup.removedPage
+                    )
+                    // The load's outcome is needed below even if it throws.
+                    defer { load = newLoad }
+                    return try await newLoad.run(replacing: old, handler: handler)
+                }
+            }
+        } catch {
+            return try await step(afterError: error, in: load, &lookup)
+        }
+
+        if let result = load?.result {
+            let response = try result.get()
+            return .respond(response.forwarded(directives, reason: pages.lastMiss(lookup.key)))
+        }
+
+        switch cached {
+        case .page(let page) where !page.matchesScheme(of: directives):
+            return await splitByScheme(&lookup, request, directives)
+        case .page(let page):
+            return try await step(forPage: page, &lookup, request, directives)
+        case .varies(let variants):
+            guard let variantKey = variants.key(lookup.urlKey, request, directives) else { return .callHandler }
+            lookup.key = variantKey
+            lookup.variants = variants
+            return .lookUpAgain
+        case .uncacheable:
+            let response = try await handler(request)
+            return .respond(await markBypassed(response, directives, key: lookup.key, assumedLength: 0))
+        case .tooLarge:
+            let response = try await handler(request)
+            return .respond(await markBypassed(response, directives, key: lookup.key, assumedLength: .max))
+        case nil:
+            return .callHandler
+        }
+    }
+
+    /// Serves a cached page if the request accepts it.
+    private func step(
+        forPage page: Page,
+        _ lookup: inout Lookup,
+        _ request: Request,
+        _ directives: RequestDirectives
+    ) async throws -> NextStep {
+        let now = now
+        guard page.policy.audience.includes(directives) else { return .callHandler }
+
+        let refreshStartedAt = lookup.refreshStartedAt ?? now
+        if directives.requiresRefresh, page.generatedAt < refreshStartedAt {
+            lookup.refreshStartedAt = refreshStartedAt
+            await pages.invalidate(lookup.key)
+            return .lookUpAgain
+        }
+
+        guard page.isUsable(now) else {
+            // The page is too stale to serve. The request that is regenerating it will remove it shortly, so wait and look again.
+            try await ClusterClock.sleep(for: Self.stalePageRetryDelay)
+            return .lookUpAgain
+        }
+        return .respond(page.makeResponse(to: request, directives, now: now))
+    }
+
+    /// Decides what to do after a lookup has thrown.
+    /// - Parameter load: The load that this request ran, if any.
+    private func step(afterError error: any Error, in load: PageLoad?, _ lookup: inout Lookup) async throws -> NextStep {
+        if let result = load?.result {
+            return .respond(try result.get())
+        }
+        try Task.checkCancellation()
+
+        if lookup.removedPage == nil, let removedPage = load?.removedPage {
+            lookup.removedPage = removedPage
+            return .lookUpAgain
+        }
+
+        // Mark the URL as uncacheable, so that later requests do not also wait for the slow handler.
+        if let error = error as? PeerCacheError, error.code == .loadTimedOut {
+            try? await pages.set(lookup.key, .uncacheable, ttl: Self.markerTTL)
+        }
+        // The cache is unavailable, so fall back to the handler.
+        return .callHandler
+    }
+
+    /// Handles a page that was generated for another scheme. From now on, the URL has one variant per scheme. Variants are used instead of
+    /// separate keys, because removing the URL also removes all of its variants.
+    private func splitByScheme(_ lookup: inout Lookup, _ request: Request, _ directives: RequestDirectives) async -> NextStep {
+        guard lookup.variants == nil else { return .callHandler }
+        let variants = Variants(headerNames: [])
+        guard let variantKey = variants.key(lookup.urlKey, request, directives) else { return .callHandler }
+
+        do {
+            try await pages.set(lookup.urlKey, .varies(variants), ttl: Self.markerTTL)
+        } catch {
+            return .callHandler
+        }
+        lookup.key = variantKey
+        lookup.variants = variants
+        return .lookUpAgain
+    }
+
+    /// Adds the reason to a response that bypassed the cache because of an uncacheable marker. If the response is cacheable, this also
+    /// removes the marker, so that the next response is cached.
+    /// - Parameter assumedLength: The length to assume if the body's length is unknown.
+    private func markBypassed(_ response: Response, _ directives: RequestDirectives, key: String, assumedLength: Int) async -> Response {
         if case .failure(let reason) = policy(for: response, to: directives) {
             return response.bypassed(reason)
         }
-        let length = response.body.contentLength ?? (assumesTooLarge ? .max : 0)
+        let length = response.body.contentLength ?? assumedLength
         guard length <= bodyBytesMax else {
             return response.bypassed(.tooLarge)
         }
@@ -136,149 +201,6 @@ extension ResponseCache {
             return
         }
         try? await pages.remove(key)
-    }
-
-    /// Calls the handler for one request after a miss and decides what to cache. Other requests may be waiting for the result.
-    private struct Load {
-        let cache: ResponseCache
-        let directives: RequestDirectives
-        let urlKey: String
-        /// The URL's list of variants if this load is for a variant, or nil if it is for the URL itself.
-        let variants: Variants?
-        /// An expired page that may be served only if the handler fails. The page was removed from the cache before the handler ran, so
-        /// that other requests wait for the new page.
-        var removedPage: Page?
-        /// The handler's response to this particular request.
-        var respond: Result<Response, any Error>?
-
-        mutating func run(
-            _ request: Request,
-            replacing old: CachedResponse?,
-            by handler: (Request) async throws -> Response
-        ) async throws -> Loaded<CachedResponse> {
-            var stalePage: Page?
-            if case .page(let page)? = old, page.matchesScheme(of: directives) {
-                stalePage = page
-            }
-            if let stalePage, !stalePage.isUsable(cache.now) {
-                try await cache.pages.remove(key(request))
-                removedPage = stalePage
-                // Abandon the load without reporting a failure. `respond` retries, and no longer finds the stale page.
-                throw CancellationError()
-            }
-            let startedAt = cache.now
-            stalePage = stalePage ?? removedPage
-            do {
-                let response = try await handler(request.unconditional)
-                if response.status.code >= 500, let stale = serveStale(for: stalePage, request) {
-                    return stale
-                }
-                return try await store(response, startedAt, request, by: handler)
-            } catch {
-                let isClientError = (error as? any HTTPResponseError).map { $0.status.code < 500 } ?? false
-                if !isClientError, !(error is CancellationError), let stale = serveStale(for: stalePage, request) {
-                    return stale
-                }
-                respond = .failure(error)
-                // If this request was cancelled, rethrow so that a waiting request takes over the load.
-                if error is CancellationError {
-                    throw error
-                }
-                return uncacheableMarker()
-            }
-        }
-
-        private func key(_ request: Request) -> String {
-            variants?.key(urlKey, request, directives) ?? urlKey
-        }
-
-        /// Returns a marker that sends waiting requests straight to the handler. If `isStored` is true, later requests go there too.
-        private func uncacheableMarker(isStored: Bool = true) -> Loaded<CachedResponse> {
-            Loaded(.uncacheable, ttl: ResponseCache.markerTTL, isStored: isStored)
-        }
-
-        private mutating func serveStale(for old: Page?, _ request: Request) -> Loaded<CachedResponse>? {
-            let now = cache.now
-            guard let page = old?.staleIfError(now) else { return nil }
-            var response = page.makeResponse(to: request, directives, now: now)
-            // This was not a cache hit, because the handler was called. Undo the `Cache-Status` entry that `makeResponse` added.
-            response.headers[values: .cacheStatus] = page.response.headers[values: .cacheStatus]
-            respond = .success(response)
-            cache.pages.dependOnAllInputs()
-            return Loaded(.page(page), ttl: ResponseCache.pauseAfterError, tags: page.response.headers.cacheTags)
-        }
-
-        private mutating func store(
-            _ response: Response,
-            _ startedAt: UInt64,
-            _ request: Request,
-            by handler: (Request) async throws -> Response
-        ) async throws -> Loaded<CachedResponse> {
-            respond = .success(response)
-            guard case .success(var policy) = cache.policy(for: response, to: directives) else { return uncacheableMarker() }
-            let age = response.headers[.age].flatMap(UInt64.init).map { min($0, 1 << 40) * 1000 } ?? 0
-            guard age < policy.freshMilliseconds else { return uncacheableMarker() }
-            let remaining = Duration.milliseconds(policy.freshMilliseconds - age)
-            let jitter = Jitter(cache.options.ttlJitter)
-            let shortened = jitter.shorten(remaining, hash: publicHash(urlKey), clock: startedAt)
-            policy.freshMilliseconds = age + max(1, shortened.wholeMilliseconds)
-            if let extended = extendedVariants(response) {
-                // The response varies on headers that are not part of the current key. Store the new header list instead of the response.
-                guard variants != nil else {
-                    // Each variant has its own inputs. If the list ended with one of them, no variant could be served stale.
-                    cache.pages.discardRecordedInputs()
-                    return Loaded(.varies(extended), ttl: ResponseCache.markerTTL)
-                }
-                try? await cache.pages.set(urlKey, .varies(extended), ttl: ResponseCache.markerTTL)
-                return uncacheableMarker(isStored: false)
-            }
-            guard response.body.contentLength ?? 0 <= cache.bodyBytesMax else { return uncacheableMarker() }
-            let collector = BodyCollector(bytesMax: cache.bodyBytesMax)
-            let collected = collector.body
-            do {
-                try await response.body.write(collector)
-            } catch {
-                guard collected.isTooLong else { throw error }
-            }
-            if collected.isTooLong {
-                respond = .success(try await handler(request))
-                return Loaded(.tooLarge, ttl: ResponseCache.streamingMarkerTTL)
-            }
-            if let trailers = collected.trailers {
-                let bytes = collected.bytes
-                respond = .success(
-                    Response(
-                        status: response.status,
-                        headers: response.headers,
-                        body: ResponseBody { writer in
-                            try await writer.write(bytes)
-                            try await writer.finish(trailers)
-                        }
-                    )
-                )
-                return uncacheableMarker()
-            }
-            let page = Page(
-                status: response.status,
-                fields: response.headers,
-                body: collected.bytes,
-                policy: policy,
-                generatedAt: startedAt > age ? startedAt - age : 0,
-                scheme: directives.scheme
-            )
-            respond = .success(page.makeResponse(to: request, directives, now: nil))
-            return Loaded(.page(page), ttl: .milliseconds(policy.freshMilliseconds - age), tags: response.headers.cacheTags)
-        }
-
-        /// Returns an extended `Variants` if the response's `Vary` lists headers that are not yet part of the key. Otherwise, returns nil.
-        private func extendedVariants(_ response: Response) -> Variants? {
-            let known = variants?.headerNames ?? []
-            var names = known
-            for name in response.headers.vary where !names.contains(name) {
-                names.append(name)
-            }
-            return names.count > known.count ? Variants(headerNames: names) : nil
-        }
     }
 }
 #endif

@@ -15,6 +15,9 @@ public import PeerCache
 /// products.add(middleware: ResponseCacheMiddleware(pages))
 /// ```
 public struct ResponseCache: Sendable {
+    /// The smallest default for the `memoryMax` option.
+    private static let defaultMemoryBytesMin = 1 << 20
+
     let pages: Cache<String, CachedResponse>
     let options: CacheOptions
     let bodyBytesMax: Int
@@ -45,6 +48,7 @@ public struct ResponseCache: Sendable {
         self.peer = peer
         self.options = options
         self.bodyBytesMax = max(0, min(bodyBytesMax, peer.valueBytesMax))
+
         var options = options
         // Disable the cache's default time to live, because each page is stored with its own.
         options.ttl = nil
@@ -52,7 +56,11 @@ public struct ResponseCache: Sendable {
         if options.staleFor > .zero, options.softTimeout == nil {
             options.softTimeout = .zero
         }
-        options.memoryMax = options.memoryMax ?? .bytes(max(1 << 20, peer.snapshot().storeBytesMax / 2))
+        if options.memoryMax == nil {
+            let halfOfStore = peer.snapshot().storeBytesMax / 2
+            options.memoryMax = .bytes(max(Self.defaultMemoryBytesMin, halfOfStore))
+        }
+
         pages = peer.cache(name, key: String.self, value: CachedResponse.self, codec: .cachedResponse, options: options)
         pages.markInternal()
     }
@@ -101,6 +109,7 @@ public struct ResponseCache: Sendable {
     /// The maximum key length. Longer URLs are not cached.
     static let keyBytesMax = 1024
 
+    /// The cluster time, in milliseconds since 1970.
     var now: UInt64 { peer.clusterMilliseconds }
 
     /// Returns the caching policy of a response, or the reason why it cannot be cached.
@@ -118,11 +127,19 @@ public struct ResponseCache: Sendable {
     /// Returns the cache key for a URL, or nil if the URL cannot be cached. A newline separates the host from the path. Neither can contain
     /// a newline, so two URLs never have the same key. The key also differs from all keys of older peers, which use no separator.
     static func key(_ host: String, _ path: String) -> String? {
-        // Lowercase only ASCII, because `lowercased()` turns the Kelvin sign into "k", which would name a different host.
-        let isUpper = { (byte: UInt8) in UInt8(ascii: "A")...UInt8(ascii: "Z") ~= byte }
-        let hasUpper = host.utf8.contains(where: isUpper)
-        let key = (hasUpper ? String(decoding: host.utf8.map { isUpper($0) ? $0 | 0x20 : $0 }, as: UTF8.self) : host) + "\n" + path
-        return path.utf8.first == UInt8(ascii: "/") && key.utf8.count <= keyBytesMax ? key : nil
+        guard path.utf8.first == UInt8(ascii: "/") else { return nil }
+        let key = lowercasedASCII(host) + "\n" + path
+        return key.utf8.count <= keyBytesMax ? key : nil
+    }
+
+    /// Lowercases only ASCII letters, because `lowercased()` turns the Kelvin sign into "k", which would name a different host.
+    private static func lowercasedASCII(_ host: String) -> String {
+        let uppercase = UInt8(ascii: "A")...UInt8(ascii: "Z")
+        guard host.utf8.contains(where: { uppercase.contains($0) }) else { return host }
+
+        let caseOffset = UInt8(ascii: "a") - UInt8(ascii: "A")
+        let bytes = host.utf8.map { uppercase.contains($0) ? $0 + caseOffset : $0 }
+        return String(decoding: bytes, as: UTF8.self)
     }
 
     /// The URLs whose handlers are running in this task, by cache name. If the middleware is installed twice, the inner middleware bypasses
@@ -145,7 +162,10 @@ extension ResponseCache {
     /// Removes the pages that a request such as `POST` may have changed (RFC 9111, section 4.4). These are the request's URL and any URL on
     /// the same host in `Location` or `Content-Location`. A failed removal does not fail the request, and is retried.
     func removeChanged(by request: Request, _ response: Response) async {
-        guard ![.get, .head, .options, .trace].contains(request.method), 200..<400 ~= response.status.code else { return }
+        let safeMethods: [HTTPRequest.Method] = [.get, .head, .options, .trace]
+        let hasSucceeded = response.status.kind == .successful || response.status.kind == .redirection
+        guard !safeMethods.contains(request.method), hasSucceeded else { return }
+
         let host = request.head.authority ?? ""
         let locations = [response.headers[.location], response.headers[.contentLocation]].compactMap { $0 }
         var keys = locations.compactMap { Self.key(of: $0, on: host) }
@@ -162,10 +182,13 @@ extension ResponseCache {
         guard !isPath, let slashes = location.firstRange(of: "//") else {
             return key(host, String(location))
         }
-        let rest = location[slashes.upperBound...]
-        let path = String(rest.drop { $0 != "/" })
-        let found = key(String(rest.prefix { $0 != "/" }), path)
-        return found == key(host, path) ? found : nil
+
+        let hostAndPath = location[slashes.upperBound...]
+        let locationHost = hostAndPath.prefix { $0 != "/" }
+        let path = String(hostAndPath[locationHost.endIndex...])
+        // Compare the keys instead of the hosts, because a key ignores the case of its host.
+        let locationKey = key(String(locationHost), path)
+        return locationKey == key(host, path) ? locationKey : nil
     }
 }
 #endif

@@ -27,7 +27,8 @@ public struct ResponseCacheMiddleware<Context: RequestContext>: RouterMiddleware
             await cache.removeChanged(by: request, response)
             return response
         }
-        return try await cache.respond(request, directives, urlKey) { request in
+
+        return try await cache.respond(to: request, directives: directives, urlKey: urlKey) { request in
             var response = try await cache.withURLInProgress(urlKey) { try await next(request, context) }
             // Hummingbird's compression middleware does not set `Vary` itself.
             if response.headers.contains(.contentEncoding), !response.headers.vary.contains(.acceptEncoding) {

@@ -26,7 +26,7 @@ import Testing
             let request = makeRequest(.get, path)
             let directives = try #require(RequestDirectives(request))
             let key = try #require(ResponseCache.key("shop", path))
-            let response = try await pages.respond(request, directives, key) { _ in
+            let response = try await pages.respond(to: request, directives: directives, urlKey: key) { _ in
                 Response(status: .ok, headers: [.cacheControl: "max-age=3600", .eTag: version])
             }
             found.insert(response.headers[.eTag] ?? "")
