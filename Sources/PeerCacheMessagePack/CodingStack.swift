@@ -14,7 +14,8 @@ package enum CodingStack {
 
     /// The number of levels that fit on the current thread's stack, or nil if the stack can hold the maximum permitted depth.
     private static var levelsMax: Int? {
-        let levels = max(peercache_stack_bytes(), smallestStackBytes) / bytesPerLevel
+        let stackBytes = max(peercache_stack_bytes(), smallestStackBytes)
+        let levels = stackBytes / bytesPerLevel
         return levels < Nesting.containersMax ? levels : nil
     }
 
@@ -39,16 +40,21 @@ package enum CodingStack {
         return try onLargeStack(decode)
     }
 
+    /// Runs `body` on a new thread with a large stack, and blocks until it has returned.
     private static func onLargeStack<Output>(_ body: () throws -> Output) throws -> Output {
         try withoutActuallyEscaping(body) { body in
+            // The result keeps this value if the thread cannot be created.
             var result: Result<Output, any Error> = .failure(LargeStackUnavailable())
             var work: () -> Void = { result = Result(catching: body) }
-            withUnsafeMutablePointer(to: &work) { work in _ = peercache_run_on_stack(largeStackBytes, callClosure, work) }
+            withUnsafeMutablePointer(to: &work) { work in
+                _ = peercache_run_on_stack(largeStackBytes, callClosure, work)
+            }
             return try result.get()
         }
     }
 }
 
+/// The thread's entry point. A C function pointer cannot capture a closure, so the closure's address is passed as the argument.
 private func callClosure(at address: UnsafeMutableRawPointer) -> UnsafeMutableRawPointer? {
     address.assumingMemoryBound(to: (() -> Void).self).pointee()
     return nil

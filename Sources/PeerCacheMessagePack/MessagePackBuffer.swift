@@ -3,95 +3,120 @@ final class MessagePackBuffer {
     var bytes: [UInt8] = []
 
     func writeNil() {
-        bytes.append(0xc0)
+        append(.null)
     }
 
     func write(_ value: Bool) {
-        bytes.append(value ? 0xc3 : 0xc2)
+        append(value ? .true : .false)
     }
 
     /// Writes an integer in its shortest representation.
     func write(_ value: some FixedWidthInteger) {
         if value >= 0 {
-            switch UInt64(truncatingIfNeeded: value) {
-            case let value where value < 0x80:
-                bytes.append(UInt8(value))
-            case let value where value <= UInt8.max:
-                append(0xcc, UInt8(value))
-            case let value where value <= UInt16.max:
-                append(0xcd, UInt16(value))
-            case let value where value <= UInt32.max:
-                append(0xce, UInt32(value))
-            case let value:
-                append(0xcf, value)
-            }
+            write(unsigned: UInt64(truncatingIfNeeded: value))
         } else {
-            switch Int64(truncatingIfNeeded: value) {
-            case let value where value >= -32:
-                bytes.append(UInt8(bitPattern: Int8(value)))
-            case let value where value >= Int8.min:
-                append(0xd0, Int8(value))
-            case let value where value >= Int16.min:
-                append(0xd1, Int16(value))
-            case let value where value >= Int32.min:
-                append(0xd2, Int32(value))
-            case let value:
-                append(0xd3, value)
-            }
+            write(negative: Int64(truncatingIfNeeded: value))
+        }
+    }
+
+    private func write(unsigned value: UInt64) {
+        if value <= MessagePackFixFormat.positiveInteger.upperBound {
+            bytes.append(UInt8(value))
+        } else if value <= UInt8.max {
+            append(.uint8, UInt8(value))
+        } else if value <= UInt16.max {
+            append(.uint16, UInt16(value))
+        } else if value <= UInt32.max {
+            append(.uint32, UInt32(value))
+        } else {
+            append(.uint64, value)
+        }
+    }
+
+    private func write(negative value: Int64) {
+        if value >= Int8(bitPattern: MessagePackFixFormat.negativeInteger.lowerBound) {
+            bytes.append(UInt8(bitPattern: Int8(value)))
+        } else if value >= Int8.min {
+            append(.int8, Int8(value))
+        } else if value >= Int16.min {
+            append(.int16, Int16(value))
+        } else if value >= Int32.min {
+            append(.int32, Int32(value))
+        } else {
+            append(.int64, value)
         }
     }
 
     func write(_ value: Float) {
-        append(0xca, value.bitPattern)
+        append(.float32, value.bitPattern)
     }
 
     func write(_ value: Double) {
-        append(0xcb, value.bitPattern)
+        append(.float64, value.bitPattern)
     }
 
     func write(_ value: String) {
         var value = value
         value.withUTF8 { text in
-            switch text.count {
-            case ..<32:
-                bytes.append(0xa0 | UInt8(text.count))
-            case ...Int(UInt8.max):
-                append(0xd9, UInt8(text.count))
-            case ...Int(UInt16.max):
-                append(0xda, UInt16(text.count))
-            default:
-                append(0xdb, UInt32(clamping: text.count))
+            if text.count < MessagePackFixFormat.string.count {
+                bytes.append(MessagePackFixFormat.string.lowerBound + UInt8(text.count))
+            } else if text.count <= UInt8.max {
+                append(.str8, UInt8(text.count))
+            } else if text.count <= UInt16.max {
+                append(.str16, UInt16(text.count))
+            } else {
+                append(.str32, UInt32(clamping: text.count))
             }
             bytes.append(contentsOf: text)
         }
     }
 
     func write(binary value: some Collection<UInt8>) {
-        switch value.count {
-        case ...Int(UInt8.max):
-            append(0xc4, UInt8(value.count))
-        case ...Int(UInt16.max):
-            append(0xc5, UInt16(value.count))
-        default:
-            append(0xc6, UInt32(clamping: value.count))
+        let count = value.count
+        if count <= UInt8.max {
+            append(.bin8, UInt8(count))
+        } else if count <= UInt16.max {
+            append(.bin16, UInt16(count))
+        } else {
+            append(.bin32, UInt32(clamping: count))
         }
         bytes.append(contentsOf: value)
     }
 
-    private func append(_ tag: UInt8, _ value: some FixedWidthInteger) {
-        bytes.append(tag)
+    private func append(_ format: MessagePackFormat) {
+        bytes.append(format.rawValue)
+    }
+
+    private func append(_ format: MessagePackFormat, _ value: some FixedWidthInteger) {
+        append(format)
         withUnsafeBytes(of: value.bigEndian) { bytes.append(contentsOf: $0) }
     }
 
-    static func header(isMap: Bool, count: Int) -> [UInt8] {
-        let count = UInt32(clamping: count)
-        if count < 16 {
-            return [(isMap ? 0x80 : 0x90) | UInt8(count)]
+    // MARK: Containers
+
+    // A container's header is inserted in front of its elements afterwards, because `Codable` does not announce how many there will be.
+
+    func insertArrayHeader(count: Int, at offset: Int) {
+        let header = Self.header(count: count, fix: MessagePackFixFormat.array, short: .array16, long: .array32)
+        bytes.insert(contentsOf: header, at: offset)
+    }
+
+    func insertMapHeader(count: Int, at offset: Int) {
+        let header = Self.header(count: count, fix: MessagePackFixFormat.map, short: .map16, long: .map32)
+        bytes.insert(contentsOf: header, at: offset)
+    }
+
+    private static func header(count: Int, fix: ClosedRange<UInt8>, short: MessagePackFormat, long: MessagePackFormat) -> [UInt8] {
+        if count < fix.count {
+            return [fix.lowerBound + UInt8(count)]
         }
         if count <= UInt16.max {
-            return [isMap ? 0xde : 0xdc, UInt8(count >> 8), UInt8(truncatingIfNeeded: count)]
+            let highByte = UInt8(count >> 8)
+            let lowByte = UInt8(truncatingIfNeeded: count)
+            return [short.rawValue, highByte, lowByte]
         }
-        return [isMap ? 0xdf : 0xdd] + withUnsafeBytes(of: count.bigEndian) { Array($0) }
+        let countBytes = withUnsafeBytes(of: UInt32(clamping: count).bigEndian) { Array($0) }
+        return [long.rawValue] + countBytes
     }
 }
 

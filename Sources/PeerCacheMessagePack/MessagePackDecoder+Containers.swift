@@ -1,18 +1,25 @@
+/// The keyed container of ``MessagePackDecoder``. It finds a key's value in the map's index, and passes it to a child decoder.
 struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let decoder: MessagePackDecoder
     let entries: MessagePackEntries
     var codingPath: [any CodingKey] { decoder.codingPath }
-    var allKeys: [Key] { entries.all.compactMap { decoder.source.text($0.name).flatMap { Key(stringValue: $0) } } }
+
+    var allKeys: [Key] {
+        entries.all.compactMap { entry in
+            guard let name = decoder.source.text(entry.name) else { return nil }
+            return Key(stringValue: name)
+        }
+    }
 
     func contains(_ key: Key) -> Bool {
-        entries.value(of: key.stringValue, decoder.source) != nil
+        entries.valueOffset(of: key.stringValue, in: decoder.source) != nil
     }
 
     private func value(_ key: some CodingKey) throws -> MessagePackDecoder {
-        guard let offset = entries.value(of: key.stringValue, decoder.source) else {
+        guard let offset = entries.valueOffset(of: key.stringValue, in: decoder.source) else {
             throw DecodingError.keyNotFound(key, .init(codingPath: codingPath, debugDescription: "no value for \"\(key.stringValue)\""))
         }
-        return decoder.child(offset, key)
+        return decoder.child(at: offset, key: key)
     }
 
     func decodeNil(forKey key: Key) throws -> Bool {
@@ -60,16 +67,23 @@ struct MessagePackKeys<Key: CodingKey>: KeyedDecodingContainerProtocol {
     }
 }
 
+/// The unkeyed container of ``MessagePackDecoder``. It passes an array's elements to child decoders, one after the other.
 struct MessagePackElements: UnkeyedDecodingContainer {
     let decoder: MessagePackDecoder
-    let count: Int?
+    let elementCount: Int
+    /// The offset of the element at `currentIndex`.
     var offset: Int
     var currentIndex = 0
-    var codingPath: [any CodingKey] { decoder.codingPath }
-    var isAtEnd: Bool { currentIndex >= count ?? 0 }
 
+    var codingPath: [any CodingKey] { decoder.codingPath }
+    var count: Int? { elementCount }
+    var isAtEnd: Bool { currentIndex >= elementCount }
+
+    private var currentElement: MessagePackDecoder { decoder.child(at: offset, key: MessagePackKey(intValue: currentIndex)) }
+
+    /// Decodes the current element with `body`, and advances to the next element only if that succeeds.
     private mutating func next<Output>(_ type: Any.Type, _ body: (MessagePackDecoder) throws -> Output) throws -> Output {
-        let element = decoder.child(offset, MessagePackKey(intValue: currentIndex))
+        let element = currentElement
         guard !isAtEnd else {
             throw DecodingError.valueNotFound(
                 type,
@@ -83,7 +97,7 @@ struct MessagePackElements: UnkeyedDecodingContainer {
     }
 
     mutating func decodeNil() throws -> Bool {
-        guard !isAtEnd, decoder.child(offset, MessagePackKey(intValue: currentIndex)).decodeNil() else { return false }
+        guard !isAtEnd, currentElement.decodeNil() else { return false }
         return try next(Any?.self) { _ in true }
     }
 

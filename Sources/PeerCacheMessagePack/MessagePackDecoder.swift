@@ -20,10 +20,20 @@ final class MessagePackDecoder: Decoder {
 
     static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         let source = try read(path: []) { try MessagePackSource(bytes) }
-        return try CodingStack.decoding(depth: source.depth) { try MessagePackDecoder(source, at: 0, parent: nil, key: nil).decode(type) }
+        return try CodingStack.decoding(depth: source.depth) {
+            let root = MessagePackDecoder(source, at: 0, parent: nil, key: nil)
+            return try root.decode(type)
+        }
     }
 
-    var codingPath: [any CodingKey] { (parent?.codingPath ?? []) + (key.map { [$0] } ?? []) }
+    var codingPath: [any CodingKey] {
+        var path = parent?.codingPath ?? []
+        if let key {
+            path.append(key)
+        }
+        return path
+    }
+
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
@@ -35,23 +45,24 @@ final class MessagePackDecoder: Decoder {
         guard case .array(let count) = item else {
             throw mismatch([Any].self, item)
         }
-        return MessagePackElements(decoder: self, count: count, offset: next)
+        return MessagePackElements(decoder: self, elementCount: count, offset: next)
     }
 
     func singleValueContainer() -> any SingleValueDecodingContainer {
         self
     }
 
-    func child(_ offset: Int, _ key: any CodingKey) -> MessagePackDecoder {
+    func child(at offset: Int, key: any CodingKey) -> MessagePackDecoder {
         MessagePackDecoder(source, at: offset, parent: self, key: key)
     }
 
     // MARK: Values
 
-    func item() throws -> (item: MessagePackSource.Item, next: Int) {
+    private func item() throws -> (item: MessagePackSource.Item, next: Int) {
         try read { try source.item(at: offset) }
     }
 
+    /// Calls `body`, and converts an error about malformed input to a `DecodingError` with this decoder's path.
     func read<Output>(_ body: () throws -> Output) throws -> Output {
         try Self.read(path: codingPath, body)
     }
@@ -66,31 +77,35 @@ final class MessagePackDecoder: Decoder {
     }
 
     private func entries() throws -> MessagePackEntries {
-        var (item, next) = try item()
+        let (item, firstKeyOffset) = try item()
         guard case .map(let count) = item else {
             throw mismatch([String: Any].self, item)
         }
+
         var entries = MessagePackEntries()
+        var keyOffset = firstKeyOffset
         for _ in 0..<count {
-            let (key, value) = try read { try source.item(at: next) }
+            let (key, valueOffset) = try read { try source.item(at: keyOffset) }
             // Other encoders may write keys that are not strings. Skip those, because a `CodingKey` cannot refer to them.
             if case .text(let name) = key {
-                entries.add(name, value, source)
+                entries.add(MessagePackEntries.Entry(name: name, valueOffset: valueOffset), from: source)
             }
-            next = try read { try source.end(of: source.end(of: next)) }
+            let keyEnd = try read { try source.end(of: keyOffset) }
+            keyOffset = try read { try source.end(of: keyEnd) }
         }
         return entries
     }
 
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        if type == Data.self, let data = try binary().map({ Data($0) }) as? Value {
+        // The encoder writes these three types directly, instead of using their `Codable` conformances.
+        if type == Data.self, let bytes = try binary(), let data = Data(bytes) as? Value {
             return data
         }
-        if type == [UInt8].self, let bytes = try binary().map({ Array($0) }) as? Value {
-            return bytes
+        if type == [UInt8].self, let bytes = try binary(), let array = Array(bytes) as? Value {
+            return array
         }
         if type == URL.self, case .text(let range) = try item().item {
-            guard let url = source.text(range).flatMap({ URL(string: $0) }) as? Value else {
+            guard let text = source.text(range), let url = URL(string: text) as? Value else {
                 throw corrupted("not a URL")
             }
             return url
@@ -100,14 +115,11 @@ final class MessagePackDecoder: Decoder {
 
     /// Returns the bytes of a binary item. Returns nil for any other item, including an array of numbers that represent bytes.
     private func binary() throws -> ArraySlice<UInt8>? {
-        if case .binary(let range) = try item().item {
-            source.binary(range)
-        } else {
-            nil
-        }
+        guard case .binary(let range) = try item().item else { return nil }
+        return source.binary(range)
     }
 
-    func integer<Number: FixedWidthInteger>(_ type: Number.Type) throws -> Number {
+    private func integer<Number: FixedWidthInteger>(_ type: Number.Type) throws -> Number {
         let item = try item().item
         let number: Number? =
             switch item {
@@ -128,7 +140,7 @@ final class MessagePackDecoder: Decoder {
         return number
     }
 
-    func floating(_ type: Any.Type) throws -> Double {
+    private func floating(_ type: Any.Type) throws -> Double {
         switch try item().item {
         case .unsigned(let value):
             Double(value)
@@ -145,11 +157,11 @@ final class MessagePackDecoder: Decoder {
 
     // MARK: Errors
 
-    func corrupted(_ text: String) -> DecodingError {
+    private func corrupted(_ text: String) -> DecodingError {
         .dataCorrupted(.init(codingPath: codingPath, debugDescription: text))
     }
 
-    func mismatch(_ type: Any.Type, _ item: MessagePackSource.Item) -> DecodingError {
+    private func mismatch(_ type: Any.Type, _ item: MessagePackSource.Item) -> DecodingError {
         let context = DecodingError.Context(codingPath: codingPath, debugDescription: "expected \(type), found \(item)")
         if case .null = item {
             return .valueNotFound(type, context)
@@ -160,11 +172,8 @@ final class MessagePackDecoder: Decoder {
 
 extension MessagePackDecoder: SingleValueDecodingContainer {
     func decodeNil() -> Bool {
-        if case .null? = try? item().item {
-            true
-        } else {
-            false
-        }
+        guard case .null? = try? item().item else { return false }
+        return true
     }
 
     func decode(_ type: Bool.Type) throws -> Bool {

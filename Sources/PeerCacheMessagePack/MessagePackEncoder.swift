@@ -7,6 +7,7 @@ internal import Foundation
 /// Encodes one value, using a child encoder for each nested value. Children share one buffer, because each finishes before the next starts.
 /// Containers created by `nestedContainer` can be open at the same time, so each has its own buffer, which is spliced in at the end.
 final class MessagePackEncoder: Encoder {
+    /// The kind of container that the value has requested.
     private enum Kind {
         case none
         case single
@@ -14,34 +15,55 @@ final class MessagePackEncoder: Encoder {
         case map
     }
 
+    /// A container created by `nestedContainer`.
+    private struct NestedContainer {
+        /// The offset in the parent's buffer at which the container is spliced in.
+        let offset: Int
+        let encoder: MessagePackEncoder
+    }
+
+    private static let initialCapacity = 256
+
     private let buffer: MessagePackBuffer
+    /// The offset in the buffer at which this encoder's value begins.
     private let start: Int
     private let parent: MessagePackEncoder?
     private let key: (any CodingKey)?
     private let nesting: Nesting
     private var kind = Kind.none
+    /// The number of array elements or map entries.
     private(set) var count = 0
-    private var isMixed = false
+    private var nestedContainers: [NestedContainer] = []
+
+    // The methods that create containers cannot throw, so they record these two problems and `finish` reports them.
+    private var hasMixedKinds = false
     private var exceededDepth = false
-    /// The containers created by `nestedContainer`, and the offsets at which they are spliced into the buffer.
-    private var nestedContainers: [(offset: Int, encoder: MessagePackEncoder)] = []
 
     private init(_ buffer: MessagePackBuffer, parent: MessagePackEncoder?, key: (any CodingKey)?) {
         self.buffer = buffer
         self.parent = parent
         self.key = key
-        nesting = parent.map { $0.nesting.inside(isContainer: $0.kind != .single) } ?? Nesting()
+        nesting = parent?.childNesting ?? Nesting()
         start = buffer.bytes.count
     }
 
     static func encode(_ value: some Encodable) throws -> [UInt8] {
         let buffer = MessagePackBuffer()
-        buffer.bytes.reserveCapacity(256)
+        buffer.bytes.reserveCapacity(initialCapacity)
         try write(value, to: buffer, parent: nil, key: nil)
         return buffer.bytes
     }
 
-    var codingPath: [any CodingKey] { (parent?.codingPath ?? []) + (key.map { [$0] } ?? []) }
+    private var childNesting: Nesting { kind == .single ? nesting.insideWrapper : nesting.insideContainer }
+
+    var codingPath: [any CodingKey] {
+        var path = parent?.codingPath ?? []
+        if let key {
+            path.append(key)
+        }
+        return path
+    }
+
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
@@ -61,10 +83,9 @@ final class MessagePackEncoder: Encoder {
 
     /// Records the kind of container. A type may request the same kind again, for example when a subclass adds to its superclass's keys.
     private func begin(_ kind: Kind) {
-        if self.kind == kind {
-            return
+        if self.kind != .none, self.kind != kind {
+            hasMixedKinds = true
         }
-        isMixed = isMixed || self.kind != .none
         self.kind = kind
     }
 
@@ -78,14 +99,18 @@ final class MessagePackEncoder: Encoder {
     ) throws {
         // Write these types directly. Their `Codable` conformances would write one number per byte, or a nested structure for `URL`.
         if Value.self == Data.self, let data = value as? Data {
-            return buffer.write(binary: data)
+            buffer.write(binary: data)
+            return
         }
         if Value.self == [UInt8].self, let bytes = value as? [UInt8] {
-            return buffer.write(binary: bytes)
+            buffer.write(binary: bytes)
+            return
         }
         if Value.self == URL.self, let url = value as? URL {
-            return buffer.write(url.absoluteString)
+            buffer.write(url.absoluteString)
+            return
         }
+
         let encoder = MessagePackEncoder(buffer, parent: parent, key: key)
         try encoder.nesting.check()
         defer { encoder.releaseNestedContainers() }
@@ -102,62 +127,76 @@ final class MessagePackEncoder: Encoder {
     }
 
     /// Appends an array element, or a map entry with the given key.
-    func add(_ key: (any CodingKey)?, _ write: (MessagePackBuffer) -> Void) {
-        begin(key)
+    func add(forKey key: (any CodingKey)?, _ write: (MessagePackBuffer) -> Void) {
+        beginElement(forKey: key)
         write(buffer)
     }
 
-    func add(_ value: some Encodable, _ key: (any CodingKey)?) throws {
-        begin(key)
+    func add(_ value: some Encodable, forKey key: (any CodingKey)?) throws {
+        beginElement(forKey: key)
         try Self.write(value, to: buffer, parent: self, key: key)
     }
 
-    func addNestedContainer(_ key: (any CodingKey)?) -> MessagePackEncoder {
-        begin(key)
-        // This method cannot throw, so a container that is too deep is discarded here and `finish` reports the error.
-        let isTooDeep = (try? nesting.check()) == nil
-        let encoder = MessagePackEncoder(MessagePackBuffer(), parent: isTooDeep ? nil : self, key: key)
-        if isTooDeep {
+    func addNestedContainer(forKey key: (any CodingKey)?) -> MessagePackEncoder {
+        beginElement(forKey: key)
+        guard !nesting.isAtLimit else {
+            // Return an encoder whose output is discarded. `finish` reports the error.
             exceededDepth = true
-        } else {
-            nestedContainers.append((buffer.bytes.count, encoder))
+            return MessagePackEncoder(MessagePackBuffer(), parent: nil, key: key)
         }
+        let encoder = MessagePackEncoder(MessagePackBuffer(), parent: self, key: key)
+        nestedContainers.append(NestedContainer(offset: buffer.bytes.count, encoder: encoder))
         return encoder
     }
 
-    private func begin(_ key: (any CodingKey)?) {
+    private func beginElement(forKey key: (any CodingKey)?) {
         count += 1
         if kind == .map, let key {
             buffer.write(key.stringValue)
         }
     }
 
+    // MARK: Finishing
+
+    /// Completes the bytes of this encoder's value. `value` is needed only for error messages.
     private func finish(_ value: Any) throws {
         if exceededDepth {
             throw NestedTooDeep()
         }
-        guard !isMixed, kind != .single || count == 1 else {
+        let hasWrongCount = kind == .single && count != 1
+        if hasMixedKinds || hasWrongCount {
             throw EncodingError.invalidValue(
                 value,
                 .init(codingPath: codingPath, debugDescription: "encode(to:) wrote no value, or several of different kinds.")
             )
         }
+
         if !nestedContainers.isEmpty {
-            let ownBytes = buffer.bytes[start...]
-            var merged: [UInt8] = []
-            var copiedUpTo = start
-            for (offset, encoder) in nestedContainers {
-                try encoder.finish(value)
-                merged += ownBytes[copiedUpTo..<offset]
-                merged += encoder.buffer.bytes
-                copiedUpTo = offset
-            }
-            merged += ownBytes[copiedUpTo...]
-            buffer.bytes.replaceSubrange(start..., with: merged)
+            try spliceNestedContainers(of: value)
         }
-        // Prepend the header. A type without properties may not have opened a container, and is written as an empty map.
-        if kind != .single {
-            buffer.bytes.insert(contentsOf: MessagePackBuffer.header(isMap: kind != .array, count: count), at: start)
+
+        switch kind {
+        case .single:
+            break
+        case .array:
+            buffer.insertArrayHeader(count: count, at: start)
+        case .map, .none:
+            // A type without properties may not have opened a container, and is written as an empty map.
+            buffer.insertMapHeader(count: count, at: start)
         }
+    }
+
+    private func spliceNestedContainers(of value: Any) throws {
+        let ownBytes = buffer.bytes[start...]
+        var merged: [UInt8] = []
+        var copiedUpTo = start
+        for nested in nestedContainers {
+            try nested.encoder.finish(value)
+            merged += ownBytes[copiedUpTo..<nested.offset]
+            merged += nested.encoder.buffer.bytes
+            copiedUpTo = nested.offset
+        }
+        merged += ownBytes[copiedUpTo...]
+        buffer.bytes.replaceSubrange(start..., with: merged)
     }
 }

@@ -1,34 +1,44 @@
 /// An index of a map's keys and the offsets of their values.
 struct MessagePackEntries {
+    struct Entry {
+        /// The offsets of the key's text.
+        let name: Range<Int>
+        let valueOffset: Int
+    }
+
     /// Maps with at least this many keys use a hash table. With a linear search, a sender could slow down decoding by sending a huge map.
     private static let hashingThreshold = 24
 
-    private(set) var all: [(name: Range<Int>, value: Int)] = []
-    private var byName: [String: Int] = [:]  // Never iterated, so its order does not matter.
+    private(set) var all: [Entry] = []
+    private var valueOffsetsByName: [String: Int] = [:]  // Never iterated, so its order does not matter.
 
-    mutating func add(_ name: Range<Int>, _ value: Int, _ source: MessagePackSource) {
-        all.append((name, value))
+    mutating func add(_ entry: Entry, from source: MessagePackSource) {
+        all.append(entry)
         if all.count == Self.hashingThreshold {
             for entry in all {
-                index(entry, source)
+                addToHashTable(entry, from: source)
             }
-        }
-        if all.count > Self.hashingThreshold {
-            index((name, value), source)
-        }
-    }
-
-    private mutating func index(_ entry: (name: Range<Int>, value: Int), _ source: MessagePackSource) {
-        if let name = source.text(entry.name) {
-            byName[name] = byName[name] ?? entry.value
+        } else if all.count > Self.hashingThreshold {
+            addToHashTable(entry, from: source)
         }
     }
 
-    func value(of key: String, _ source: MessagePackSource) -> Int? {
+    /// If a key is repeated, the first entry wins, as it does in the linear search.
+    private mutating func addToHashTable(_ entry: Entry, from source: MessagePackSource) {
+        guard let name = source.text(entry.name), valueOffsetsByName[name] == nil else { return }
+        valueOffsetsByName[name] = entry.valueOffset
+    }
+
+    func valueOffset(of key: String, in source: MessagePackSource) -> Int? {
         if all.count >= Self.hashingThreshold {
-            return byName[key]
+            return valueOffsetsByName[key]
         }
         var key = key
-        return key.withUTF8 { key in all.first { $0.name.count == key.count && source.binary($0.name).elementsEqual(key) }?.value }
+        return key.withUTF8 { keyBytes in
+            let match = all.first { entry in
+                entry.name.count == keyBytes.count && source.binary(entry.name).elementsEqual(keyBytes)
+            }
+            return match?.valueOffset
+        }
     }
 }

@@ -20,20 +20,38 @@ final class MessagePackSource {
         case extensionType
     }
 
+    /// The error for input that is not valid MessagePack. The decoder converts it to a `DecodingError`.
     struct Malformed: Error {
         let offset: Int
     }
 
+    /// The offsets of a non-empty array or map.
+    private struct Container {
+        let start: Int
+        var end: Int
+    }
+
+    /// A container whose last element has not been scanned yet.
+    private struct OpenContainer {
+        /// The container's position in `containers`.
+        let index: Int
+        var remainingElements: Int
+    }
+
+    /// The size of the type code that precedes an extension's data.
+    private static let extensionTypeBytes = 1
+
     private let bytes: [UInt8]
-    /// The start and end offsets of all non-empty arrays and maps, in order. They let the decoder skip a container without rescanning it.
-    private var containers: [(start: Int, end: Int)] = []
+    /// All non-empty arrays and maps, ordered by their start. They let the decoder skip a container without rescanning it.
+    private var containers: [Container] = []
     /// How deeply non-empty arrays and maps are nested.
     private(set) var depth = 0
 
+    /// Scans the input, which must be exactly one value. The scan does not recurse, so deep input cannot overflow the stack.
     init(_ bytes: [UInt8]) throws {
         self.bytes = bytes
         var offset = 0
-        var open: [(container: Int, remaining: Int)] = []
+        var open: [OpenContainer] = []
         repeat {
             let (item, next) = try item(at: offset)
             let elements = item.elements
@@ -41,23 +59,32 @@ final class MessagePackSource {
             guard elements <= bytes.count - next, open.count <= Nesting.containersMax else {
                 throw Malformed(offset: offset)
             }
+
             if elements > 0 {
-                open.append((containers.count, elements))
-                containers.append((offset, next))
+                open.append(OpenContainer(index: containers.count, remainingElements: elements))
+                containers.append(Container(start: offset, end: next))
                 depth = max(depth, open.count)
+            } else {
+                finishElement(in: &open, endingAt: next)
             }
             offset = next
-            while elements == 0, let last = open.last {
-                open[open.count - 1].remaining -= 1
-                if last.remaining > 1 {
-                    break
-                }
-                containers[last.container].end = offset
-                open.removeLast()
-            }
         } while !open.isEmpty
+
         guard offset == bytes.count else {
             throw Malformed(offset: offset)
+        }
+    }
+
+    /// Counts a complete element of the innermost open container. If it was the last, that container is itself a complete element of the
+    /// next one, and so on.
+    private func finishElement(in open: inout [OpenContainer], endingAt end: Int) {
+        while let innermost = open.last {
+            if innermost.remainingElements > 1 {
+                open[open.count - 1].remainingElements -= 1
+                return
+            }
+            containers[innermost.index].end = end
+            open.removeLast()
         }
     }
 
@@ -66,51 +93,68 @@ final class MessagePackSource {
         guard offset < bytes.count else {
             throw Malformed(offset: offset)
         }
-        let tag = bytes[offset]
+        let byte = bytes[offset]
         let next = offset + 1
-        switch tag {
-        case ..<0x80:
-            return (.unsigned(UInt64(tag)), next)
-        case ..<0x90:
-            return (.map(Int(tag & 0x0f)), next)
-        case ..<0xa0:
-            return (.array(Int(tag & 0x0f)), next)
-        case ..<0xc0:
-            return try range(next, count: Int(tag & 0x1f)) { .text($0) }
-        case 0xc0:
-            return (.null, next)
-        case 0xc2, 0xc3:
-            return (.bool(tag == 0xc3), next)
-        case 0xc4...0xc6:
-            return try range(next, lengthBytes: 1 << (tag - 0xc4)) { .binary($0) }
-        case 0xc7...0xc9:
-            return try range(next, lengthBytes: 1 << (tag - 0xc7), extraBytes: 1) { _ in .extensionType }
-        case 0xca:
-            return (.float(Float(bitPattern: UInt32(truncatingIfNeeded: try number(next, 4)))), next + 4)
-        case 0xcb:
-            return (.double(Double(bitPattern: try number(next, 8))), next + 8)
-        case 0xcc...0xcf:
-            let size = 1 << (tag - 0xcc)
-            return (.unsigned(try number(next, size)), next + size)
-        case 0xd0...0xd3:
-            let size = 1 << (tag - 0xd0)
-            let shift = 64 - 8 * size
-            let value = Int64(bitPattern: try number(next, size) << shift) >> shift
-            return (value < 0 ? .negative(value) : .unsigned(UInt64(value)), next + size)
-        case 0xd4...0xd8:
-            return try range(next, count: 1 + 1 << (tag - 0xd4)) { _ in .extensionType }
-        case 0xd9...0xdb:
-            return try range(next, lengthBytes: 1 << (tag - 0xd9)) { .text($0) }
-        case 0xdc, 0xdd:
-            let size = tag == 0xdc ? 2 : 4
-            return (.array(Int(try number(next, size))), next + size)
-        case 0xde, 0xdf:
-            let size = tag == 0xde ? 2 : 4
-            return (.map(Int(try number(next, size))), next + size)
-        case 0xe0...:
-            return (.negative(Int64(Int8(bitPattern: tag))), next)
+        switch byte {
+        case MessagePackFixFormat.positiveInteger:
+            return (.unsigned(UInt64(byte)), next)
+        case MessagePackFixFormat.negativeInteger:
+            return (.negative(Int64(Int8(bitPattern: byte))), next)
+        case MessagePackFixFormat.map:
+            return (.map(Int(byte - MessagePackFixFormat.map.lowerBound)), next)
+        case MessagePackFixFormat.array:
+            return (.array(Int(byte - MessagePackFixFormat.array.lowerBound)), next)
+        case MessagePackFixFormat.string:
+            let text = try range(from: next, count: Int(byte - MessagePackFixFormat.string.lowerBound))
+            return (.text(text), text.upperBound)
         default:
-            throw Malformed(offset: offset)
+            guard let format = MessagePackFormat(rawValue: byte) else {
+                throw Malformed(offset: offset)
+            }
+            return try item(format, fieldStart: next)
+        }
+    }
+
+    /// Reads the rest of an item whose first byte was `format`.
+    private func item(_ format: MessagePackFormat, fieldStart: Int) throws -> (item: Item, next: Int) {
+        let size = format.fieldBytes
+        let fieldEnd = fieldStart + size
+        func field() throws -> UInt64 {
+            try bigEndianNumber(at: fieldStart, size: size)
+        }
+
+        switch format {
+        case .null:
+            return (.null, fieldEnd)
+        case .false, .true:
+            return (.bool(format == .true), fieldEnd)
+        case .uint8, .uint16, .uint32, .uint64:
+            return (.unsigned(try field()), fieldEnd)
+        case .int8, .int16, .int32, .int64:
+            let value = Self.signExtended(try field(), size: size)
+            let item: Item = value < 0 ? .negative(value) : .unsigned(UInt64(value))
+            return (item, fieldEnd)
+        case .float32:
+            let bitPattern = UInt32(truncatingIfNeeded: try field())
+            return (.float(Float(bitPattern: bitPattern)), fieldEnd)
+        case .float64:
+            return (.double(Double(bitPattern: try field())), fieldEnd)
+        case .array16, .array32:
+            return (.array(Int(try field())), fieldEnd)
+        case .map16, .map32:
+            return (.map(Int(try field())), fieldEnd)
+        case .str8, .str16, .str32:
+            let text = try range(from: fieldEnd, count: Int(try field()))
+            return (.text(text), text.upperBound)
+        case .bin8, .bin16, .bin32:
+            let data = try range(from: fieldEnd, count: Int(try field()))
+            return (.binary(data), data.upperBound)
+        case .ext8, .ext16, .ext32:
+            let content = try range(from: fieldEnd, count: Self.extensionTypeBytes + Int(try field()))
+            return (.extensionType, content.upperBound)
+        case .fixext1, .fixext2, .fixext4, .fixext8, .fixext16:
+            let content = try range(from: fieldStart, count: Self.extensionTypeBytes + size)
+            return (.extensionType, content.upperBound)
         }
     }
 
@@ -132,26 +176,26 @@ final class MessagePackSource {
         bytes[range]
     }
 
-    private func number(_ offset: Int, _ size: Int) throws -> UInt64 {
-        guard size <= bytes.count - offset else {
-            throw Malformed(offset: offset)
-        }
+    private func bigEndianNumber(at offset: Int, size: Int) throws -> UInt64 {
         var value: UInt64 = 0
-        for index in offset..<offset + size {
-            value = value << 8 | UInt64(bytes[index])
+        for index in try range(from: offset, count: size) {
+            value = (value << 8) | UInt64(bytes[index])
         }
         return value
     }
 
-    private func range(_ start: Int, count: Int, _ item: (Range<Int>) -> Item) throws -> (Item, Int) {
+    /// Returns the offsets of `count` bytes, or throws if the input ends before them.
+    private func range(from start: Int, count: Int) throws -> Range<Int> {
         guard count <= bytes.count - start else {
             throw Malformed(offset: start)
         }
-        return (item(start..<start + count), start + count)
+        return start..<(start + count)
     }
 
-    private func range(_ start: Int, lengthBytes: Int, extraBytes: Int = 0, _ item: (Range<Int>) -> Item) throws -> (Item, Int) {
-        try range(start + lengthBytes, count: Int(try number(start, lengthBytes)) + extraBytes, item)
+    /// Interprets the lowest `size` bytes as a number in two's complement.
+    private static func signExtended(_ bits: UInt64, size: Int) -> Int64 {
+        let unusedBits = UInt64.bitWidth - 8 * size
+        return Int64(bitPattern: bits << unusedBits) >> unusedBits
     }
 }
 

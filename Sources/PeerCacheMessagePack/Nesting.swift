@@ -20,19 +20,25 @@ package struct Nesting {
         limit = containersMax
     }
 
-    /// Returns the depth one level further down. `isContainer` says whether the nested value is inside an array or a map.
-    func inside(isContainer: Bool) -> Nesting {
-        var inside = self
-        inside.levels += 1
-        if isContainer {
-            inside.containers += 1
-        }
+    /// The depth of an element of an array or a map.
+    var insideContainer: Nesting {
+        var inside = insideWrapper
+        inside.containers += 1
         return inside
     }
 
+    /// The depth of a value in a single-value container.
+    var insideWrapper: Nesting {
+        var inside = self
+        inside.levels += 1
+        return inside
+    }
+
+    var isAtLimit: Bool { containers >= limit || levels >= Self.levelsPerContainer * limit }
+
     /// Throws if the depth limit has been reached. Call this before encoding a value that may contain other values.
     func check() throws {
-        if containers >= limit || levels >= Self.levelsPerContainer * limit {
+        if isAtLimit {
             throw NestedTooDeep()
         }
     }
@@ -54,20 +60,16 @@ private struct NestingEncoder: Encoder {
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
-    private func inside(isContainer: Bool = true) -> NestingEncoder {
-        NestingEncoder(nesting: nesting.inside(isContainer: isContainer))
-    }
-
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
-        KeyedEncodingContainer(Keys(inside: inside()))
+        KeyedEncodingContainer(Keys(inside: NestingEncoder(nesting: nesting.insideContainer)))
     }
 
     func unkeyedContainer() -> any UnkeyedEncodingContainer {
-        Elements(inside: inside())
+        Elements(inside: NestingEncoder(nesting: nesting.insideContainer))
     }
 
     func singleValueContainer() -> any SingleValueEncodingContainer {
-        Elements(inside: inside(isContainer: false))
+        Elements(inside: NestingEncoder(nesting: nesting.insideWrapper))
     }
 
     func visit<Value: Encodable>(_ value: Value) throws {
