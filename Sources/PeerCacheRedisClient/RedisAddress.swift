@@ -1,6 +1,9 @@
 /// The address and credentials of a Redis-compatible server, parsed from the URL in the tier's configuration.
 package struct RedisAddress: Sendable, Hashable {
-    package var host: String
+    private static let databases = 0...65_535
+    private static let ports = 1...65_535
+
+    package var host = ""
     package var port = 6379
     package var user: String?
     package var password: String?
@@ -8,10 +11,29 @@ package struct RedisAddress: Sendable, Hashable {
 
     /// - Throws: ``InvalidRedisURL`` if the URL is malformed or unsupported.
     package init(_ url: String) throws(InvalidRedisURL) {
-        guard let colon = url.firstRange(of: "://") else {
+        guard let separator = url.firstRange(of: "://") else {
             throw Self.invalidURL("has no scheme")
         }
-        let scheme = url[..<colon.lowerBound].lowercased()
+        try Self.validate(scheme: url[..<separator.lowerBound].lowercased())
+
+        var rest = url[separator.upperBound...]
+        guard !rest.contains("?"), !rest.contains("#") else {
+            throw Self.invalidURL("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
+        }
+
+        // Split at the last "@", because an unescaped password may itself contain "@".
+        if let atSign = rest.lastIndex(of: "@") {
+            try parseCredentials(rest[..<atSign])
+            rest = rest[rest.index(after: atSign)...]
+        }
+        if let slash = rest.firstIndex(of: "/") {
+            try parseDatabase(rest[rest.index(after: slash)...])
+            rest = rest[..<slash]
+        }
+        try parseHostAndPort(rest)
+    }
+
+    private static func validate(scheme: String) throws(InvalidRedisURL) {
         switch scheme {
         case "redis", "valkey":
             break
@@ -29,55 +51,55 @@ package struct RedisAddress: Sendable, Hashable {
         default:
             throw Self.invalidURL("has an unknown scheme")
         }
-        var rest = url[colon.upperBound...]
-        guard !rest.contains("?"), !rest.contains("#") else {
-            throw Self.invalidURL("has options after ? or #, which are not supported (in a password, escape them as %3F and %23)")
-        }
-        // Split at the last "@", because an unescaped password may itself contain "@".
-        if let at = rest.lastIndex(of: "@") {
-            let login = rest[..<at]
-            rest = rest[rest.index(after: at)...]
-            if let colon = login.firstIndex(of: ":") {
-                if colon > login.startIndex {
-                    user = try Self.percentDecoded(login[..<colon])
-                }
-                password = try Self.percentDecoded(login[login.index(after: colon)...])
-            } else {
-                // Like redis-cli, treat credentials without a colon as a password.
-                password = try Self.percentDecoded(login)
+    }
+
+    private mutating func parseCredentials(_ text: Substring) throws(InvalidRedisURL) {
+        if let colon = text.firstIndex(of: ":") {
+            let encodedUser = text[..<colon]
+            if !encodedUser.isEmpty {
+                user = try Self.percentDecoded(encodedUser)
             }
-            // URL templates produce "redis://:@host" if there is no password, so treat that as no login. If the URL names a user, log in
-            // even if the password is empty.
-            if user == nil, password == "" {
-                password = nil
-            }
+            password = try Self.percentDecoded(text[text.index(after: colon)...])
+        } else {
+            // Like redis-cli, treat credentials without a colon as a password.
+            password = try Self.percentDecoded(text)
         }
-        if let slash = rest.firstIndex(of: "/") {
-            let text = rest[rest.index(after: slash)...]
-            rest = rest[..<slash]
-            if !text.isEmpty {
-                guard let number = Int(text), 0...65_535 ~= number else {
-                    throw Self.invalidURL("has a database that is not a number in 0...65535")
-                }
-                database = number
-            }
+
+        // URL templates produce "redis://:@host" if there is no password, so treat that as no login. If the URL names a user, log in even
+        // if the password is empty.
+        if user == nil, password == "" {
+            password = nil
         }
-        guard !rest.contains(",") else {
+    }
+
+    private mutating func parseDatabase(_ text: Substring) throws(InvalidRedisURL) {
+        guard !text.isEmpty else { return }
+        guard let number = Int(text), Self.databases.contains(number) else {
+            throw Self.invalidURL("has a database that is not a number in 0...65535")
+        }
+        database = number
+    }
+
+    private mutating func parseHostAndPort(_ text: Substring) throws(InvalidRedisURL) {
+        guard !text.contains(",") else {
             throw Self.invalidURL("names several servers: \(Self.singleServerAdvice)")
         }
-        if rest.hasPrefix("[") {
-            guard let end = rest.firstIndex(of: "]") else {
+
+        let afterHost: Substring
+        if text.hasPrefix("[") {
+            guard let bracket = text.firstIndex(of: "]") else {
                 throw Self.invalidURL("has an IPv6 address without its closing bracket")
             }
-            host = String(rest[rest.index(after: rest.startIndex)..<end])
-            rest = rest[rest.index(after: end)...]
+            host = String(text[..<bracket].dropFirst())
+            afterHost = text[bracket...].dropFirst()
         } else {
-            let end = rest.firstIndex(of: ":") ?? rest.endIndex
-            host = String(rest[..<end])
-            rest = rest[end...]
+            let hostEnd = text.firstIndex(of: ":") ?? text.endIndex
+            host = String(text[..<hostEnd])
+            afterHost = text[hostEnd...]
         }
-        if !rest.isEmpty {
-            guard rest.hasPrefix(":"), let number = Int(rest.dropFirst()), 1...65_535 ~= number else {
+
+        if !afterHost.isEmpty {
+            guard afterHost.hasPrefix(":"), let number = Int(afterHost.dropFirst()), Self.ports.contains(number) else {
                 throw Self.invalidURL("has text after the host that is not a port in 1...65535")
             }
             port = number

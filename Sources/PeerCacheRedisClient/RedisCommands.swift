@@ -2,6 +2,9 @@ package import NIOCore
 
 /// A batch of commands, encoded for sending.
 package struct RedisCommands: Sendable {
+    /// The space to reserve for the length and the line endings of a command or an argument.
+    private static let framingBytes = 16
+
     package private(set) var buffer = ByteBuffer()
     /// The number of commands, which is also the number of replies to expect.
     package private(set) var count = 0
@@ -13,7 +16,10 @@ package struct RedisCommands: Sendable {
     }
 
     package mutating func append(_ arguments: [[UInt8]]) {
-        buffer.reserveCapacity(minimumWritableBytes: arguments.reduce(16) { $0 + $1.count + 16 })
+        let estimatedBytes = arguments.reduce(Self.framingBytes) { $0 + $1.count + Self.framingBytes }
+        buffer.reserveCapacity(minimumWritableBytes: estimatedBytes)
+
+        // A command is an array of bulk strings.
         buffer.writeString("*\(arguments.count)\r\n")
         for argument in arguments {
             buffer.writeString("$\(argument.count)\r\n")

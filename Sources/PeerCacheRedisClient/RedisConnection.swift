@@ -14,6 +14,8 @@ internal import NIOPosix
 
 /// A pipelined connection to a Redis server. Commands are sent without waiting for earlier replies, and each caller gets its own replies.
 package final class RedisConnection: Sendable {
+    private static let connectTimeout = TimeAmount.seconds(1)
+
     private let channel: any Channel
     private let replies: RedisReplyHandler
 
@@ -25,12 +27,18 @@ package final class RedisConnection: Sendable {
     /// - Parameter bytesMax: The maximum size of a single reply.
     package static func open(_ address: RedisAddress, group: any EventLoopGroup, bytesMax: Int) async throws -> RedisConnection {
         let replies = RedisReplyHandler(bytesMax: bytesMax)
-        let bootstrap = ClientBootstrap(group: group).connectTimeout(.seconds(1)).channelInitializer { channel in
-            channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
-        }
-        let channel = try await bootstrap.connect(host: address.host, port: address.port).get()
+        let channel = try await ClientBootstrap(group: group)
+            .connectTimeout(connectTimeout)
+            .channelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture { try channel.pipeline.syncOperations.addHandler(replies) }
+            }
+            .connect(host: address.host, port: address.port)
+            .get()
+
         // Discard unsent data on close. If it arrived later, it could overwrite newer writes from other peers.
-        try? await (channel as? any SocketOptionProvider)?.setSoLinger(linger(l_onoff: 1, l_linger: 0)).get()
+        if let socket = channel as? any SocketOptionProvider {
+            try? await socket.setSoLinger(linger(l_onoff: 1, l_linger: 0)).get()
+        }
         return RedisConnection(channel, replies)
     }
 
@@ -43,8 +51,10 @@ package final class RedisConnection: Sendable {
             try await withCheckedThrowingContinuation { continuation in
                 // Register and write in one step on the event loop, so that waiters are queued in the same order as their commands.
                 channel.eventLoop.execute { [channel, replies] in
-                    guard replies.expect(commands.count, continuation) else { return }
-                    channel.writeAndFlush(commands.buffer, promise: nil)
+                    let isOpen = replies.expect(commands.count, continuation)
+                    if isOpen {
+                        channel.writeAndFlush(commands.buffer, promise: nil)
+                    }
                 }
             }
         } onCancel: {

@@ -5,6 +5,7 @@ internal import PeerCacheCore
 final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
+    /// A caller that has sent `count` commands, and the replies that have arrived for it so far.
     private struct Waiter {
         let count: Int
         var replies: [RedisReply] = []
@@ -27,10 +28,9 @@ final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     /// Queues a caller that waits for `count` replies. If the connection is closed, this fails the caller and returns `false`.
     func expect(_ count: Int, _ continuation: CheckedContinuation<[RedisReply], any Error>) -> Bool {
         let isOpen = state.withLock { state in
-            if !state.isClosed {
-                state.waiters.append(Waiter(count: count, continuation: continuation))
-            }
-            return !state.isClosed
+            guard !state.isClosed else { return false }
+            state.waiters.append(Waiter(count: count, continuation: continuation))
+            return true
         }
         if !isOpen {
             continuation.resume(throwing: ChannelError.ioOnClosedChannel)
@@ -40,13 +40,7 @@ final class RedisReplyHandler: ChannelInboundHandler, Sendable {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        var done: [Waiter] = []
-        // Resume the dequeued waiters even after a parse error. Their replies are valid, and nothing else would resume them.
-        defer {
-            for waiter in done {
-                waiter.continuation.resume(returning: waiter.replies)
-            }
-        }
+        var completed: [Waiter] = []
         do {
             try state.withLock { state in
                 if state.input.readableBytes == 0 {
@@ -54,15 +48,20 @@ final class RedisReplyHandler: ChannelInboundHandler, Sendable {
                 } else {
                     state.input.writeBuffer(&bytes)
                 }
-                try take(&state, into: &done)
+                try parseReplies(&state, completed: &completed)
             }
         } catch {
             errorCaught(context: context, error: error)
         }
+
+        // Resume the dequeued waiters even after a parse error. Their replies are valid, and nothing else would resume them.
+        for waiter in completed {
+            waiter.continuation.resume(returning: waiter.replies)
+        }
     }
 
-    /// Parses the buffered input, and dequeues the waiters that have received all of their replies.
-    private func take(_ state: inout State, into done: inout [Waiter]) throws {
+    /// Parses the buffered input, and moves the waiters that have received all of their replies to `completed`.
+    private func parseReplies(_ state: inout State, completed: inout [Waiter]) throws {
         while let reply = try parser.next(&state.input) {
             guard !state.waiters.isEmpty else {
                 throw RedisProtocolError(description: "the server sent an unsolicited reply")
@@ -72,7 +71,7 @@ final class RedisReplyHandler: ChannelInboundHandler, Sendable {
                 return waiter.replies.count == waiter.count
             }
             if isComplete {
-                done.append(state.waiters.removeFirst())
+                completed.append(state.waiters.removeFirst())
             }
         }
     }
@@ -88,7 +87,11 @@ final class RedisReplyHandler: ChannelInboundHandler, Sendable {
     }
 
     private func fail(_ error: any Error) {
-        let waiters = state.withLock { exchange(&$0, with: State(isClosed: true)).waiters }
+        let waiters = state.withLock { state in
+            let waiters = state.waiters
+            state = State(isClosed: true)
+            return waiters
+        }
         for waiter in waiters {
             waiter.continuation.resume(throwing: error)
         }
