@@ -31,14 +31,20 @@ struct Node: Sendable {
     /// Runs the node until SIGTERM or SIGINT, and then hands off its data to the other peers.
     func run() async throws {
         // The peer comes first, so that it stops last.
-        let services = ([peer, redis, StartupLogger(node: self)] as [any Service]).map {
+        let services: [any Service] = [peer, redis, StartupLogger(node: self)]
+        let serviceConfigurations = services.map { service in
             ServiceGroupConfiguration.ServiceConfiguration(
-                service: $0,
+                service: service,
                 successTerminationBehavior: .gracefullyShutdownGroup,
                 failureTerminationBehavior: .gracefullyShutdownGroup
             )
         }
-        try await ServiceGroup(configuration: .init(services: services, gracefulShutdownSignals: [.sigterm, .sigint], logger: logger)).run()
+        let configuration = ServiceGroupConfiguration(
+            services: serviceConfigurations,
+            gracefulShutdownSignals: [.sigterm, .sigint],
+            logger: logger
+        )
+        try await ServiceGroup(configuration: configuration).run()
     }
 }
 #endif

@@ -151,14 +151,21 @@ struct NodeCommand: AsyncParsableCommand {
 
     /// Combines the options with the environment, and logs a warning for anything that has no effect.
     func settings(environment: [String: String], logger: Logger) -> Settings {
-        var options = hideKeys ? ["hideKeys": "true"] : [:]
+        var options: [String: String] = [:]
+        if hideKeys {
+            options["hideKeys"] = "true"
+        }
         for (name, values) in optionValues where !values.isEmpty {
-            let isCumulative = Self.cumulativeOptions.contains(name)
-            options[name] = isCumulative ? values.joined(separator: ",") : values.last
-            if !isCumulative, Set(values).count > 1 {
+            if Self.cumulativeOptions.contains(name) {
+                options[name] = values.joined(separator: ",")
+                continue
+            }
+            options[name] = values.last
+            if Set(values).count > 1 {
                 logger.warning("\(Settings.option(name)) was given \(values.count) times; only the last value is used")
             }
         }
+
         let reader = ConfigReader(provider: EnvironmentVariablesProvider(environmentVariables: environment))
         let settings = Settings(reader, options: options, logger: logger)
         settings.warnOfUnknownVariables(in: environment)
@@ -197,10 +204,13 @@ import Foundation
 
 /// A stub that prints build instructions, because the node's dependencies are only available with the `Node` trait.
 @main enum NodeCommand {
+    /// `EX_USAGE` from `sysexits.h`, which the argument parser also uses for invalid options.
+    private static let usageErrorStatus: Int32 = 64
+
     static func main() {
         let advice = "peercache-node was built without the Node trait. Use: swift run -c release --traits Node peercache-node\n"
         FileHandle.standardError.write(Data(advice.utf8))
-        exit(64)
+        exit(usageErrorStatus)
     }
 }
 #endif

@@ -6,6 +6,16 @@ import PeerCacheRedis
 /// Reads the settings that only a node has. It also requires some settings that the library does not, because an application can supply
 /// them in code but a node cannot.
 extension Settings {
+    private static let replicaCounts = 1...7
+    private static let databaseCounts = 1...1024
+    private static let cacheNameBytes = 1...128
+
+    private static let secondsPerUnit: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+    /// Each number in a duration must be below this limit, so that converting it to seconds cannot overflow.
+    private static let durationNumberLimit = 1 << 32
+    /// The longest duration, which is four years.
+    private static let durationSecondsMax = 1_460 * 86_400
+
     /// The validated configuration of the node's peer. Reading it opens no sockets.
     var peerConfiguration: CachePeerConfiguration {
         get throws(PeerCacheError) {
@@ -46,7 +56,7 @@ extension Settings {
             )
         }
         var options = CacheOptions(ttl: try duration("ttl"), keysAreSecret: try flag("hideKeys"))
-        if let copies = try number("copies", 1...7) {
+        if let copies = try number("copies", Self.replicaCounts) {
             options.copies = copies
         }
         let databases = try databaseNames.map { RedisPort.Database(cache: $0, options: options) }
@@ -59,11 +69,11 @@ extension Settings {
             guard let text = text("databases") else {
                 return RedisPort.Database.standard.map(\.cache)
             }
-            if Int(text) != nil, let count = try number("databases", 1...1024) {
+            if Int(text) != nil, let count = try number("databases", Self.databaseCounts) {
                 return (0..<count).map { "redis-\($0)" }
             }
             let names = identifiers("databases")
-            guard names.allSatisfy({ 1...128 ~= $0.utf8.count }) else {
+            guard names.allSatisfy({ Self.cacheNameBytes.contains($0.utf8.count) }) else {
                 throw invalidValueError("databases", "use comma-separated cache names of 1...128 bytes, or the number of databases")
             }
             return names
@@ -83,25 +93,33 @@ extension Settings {
     /// Parses a duration such as `90s`, `10m`, `1h30m` or `7d`.
     private func duration(_ name: String) throws(PeerCacheError) -> Duration? {
         guard let text = text(name) else { return nil }
-        let units: [Character: Int] = ["s": 1, "m": 60, "h": 3_600, "d": 86_400]
+
         var seconds = 0
         var rest = Substring(text.filter { !$0.isWhitespace })
         while !rest.isEmpty {
             let digits = rest.prefix { $0.isASCII && $0.isNumber }
             rest = rest.dropFirst(digits.count)
-            guard let count = Int(digits), count < 1 << 32, let unit = rest.popFirst().flatMap({ units[$0] }) else {
+            let unitSeconds = rest.first.flatMap { Self.secondsPerUnit[$0] }
+            rest = rest.dropFirst()
+
+            guard let count = Int(digits), count < Self.durationNumberLimit, let unitSeconds else {
                 throw invalidValueError(name, "use a number followed by s, m, h or d, for example 90s, 10m or 1h30m")
             }
-            seconds += count * unit
+            seconds += count * unitSeconds
         }
-        guard (1...4 * 365 * 86_400).contains(seconds) else {
+
+        guard (1...Self.durationSecondsMax).contains(seconds) else {
             throw invalidValueError(name, "use 1s to 1460d")
         }
         return .seconds(seconds)
     }
 
     private static func isLoopback(_ host: String) -> Bool {
-        host == "localhost" || host == "::1" || (host.hasPrefix("127.") && host.allSatisfy { $0.isNumber || $0 == "." })
+        if host == "localhost" || host == "::1" {
+            return true
+        }
+        // A host name can also begin with "127.", so check that the rest is numeric.
+        return host.hasPrefix("127.") && host.allSatisfy { $0.isNumber || $0 == "." }
     }
 }
 #endif

@@ -5,25 +5,51 @@ import PeerCache
 enum OptionNames {
     /// A configuration error begins with a property name. This table maps that name to the node's setting. The first matching prefix wins.
     private static let subjects: [(prefix: String, setting: String)] = [
-        ("cluster", "cluster"), ("bind.host", "bind"), ("bind", "bind"), ("advertise.host", "advertise"), ("memory", "memory"),
-        ("limits.valueBytesMax", "valueMax"), ("identity.name", "name"), ("identity.zone", "zone"), ("identity.region", "region"),
-        ("otherRegions", "otherRegion"), ("tier", "tier"), ("admin.token", "adminToken"), ("admin.host", "admin"), ("admin", "admin"),
-        ("RedisPort: password", "redisPassword"), ("RedisPort: databases", "databases"), ("RedisPort: host", "redis"),
+        ("cluster", "cluster"),
+        ("bind.host", "bind"),
+        ("bind", "bind"),
+        ("advertise.host", "advertise"),
+        ("memory", "memory"),
+        ("limits.valueBytesMax", "valueMax"),
+        ("identity.name", "name"),
+        ("identity.zone", "zone"),
+        ("identity.region", "region"),
+        ("otherRegions", "otherRegion"),
+        ("tier", "tier"),
+        ("admin.token", "adminToken"),
+        ("admin.host", "admin"),
+        ("admin", "admin"),
+        ("RedisPort: password", "redisPassword"),
+        ("RedisPort: databases", "databases"),
+        ("RedisPort: host", "redis"),
         ("RedisPort", "redis"),
     ]
 
     /// Swift names and snippets inside messages, in the order in which they are replaced.
     private static let properties: [(swift: String, node: String)] = [
-        (", for example .megabytes(2)", ", for example 64MB"), (", or leave `advertise` nil", ", or leave the option out"),
+        (", for example .megabytes(2)", ", for example 64MB"),
+        (", or leave `advertise` nil", ", or leave the option out"),
         (".package(name: \"PeerCache\", …, traits: [\"TLS\"]), or --traits TLS", "build with --traits Node,TLS"),
-        (".mutualTLS needs", "TLS needs"), (".mutualTLS has", "the list has"), ("(identity.region)", "(--region)"),
-        ("`discovery`", "--peers or --dns"), ("`security`", "--secret-file or --tls-*"), ("`cluster`", "--cluster"),
-        ("`hashKey`", "--hash-key-file"), ("`advertise`", "--advertise"), ("`bind`", "--bind"), ("`memory`", "--memory"),
-        ("`otherRegions`", "--other-region"), ("`identity.zone`", "--zone"),
+        (".mutualTLS needs", "TLS needs"),
+        (".mutualTLS has", "the list has"),
+        ("(identity.region)", "(--region)"),
+        ("`discovery`", "--peers or --dns"),
+        ("`security`", "--secret-file or --tls-*"),
+        ("`cluster`", "--cluster"),
+        ("`hashKey`", "--hash-key-file"),
+        ("`advertise`", "--advertise"),
+        ("`bind`", "--bind"),
+        ("`memory`", "--memory"),
+        ("`otherRegions`", "--other-region"),
+        ("`identity.zone`", "--zone"),
     ]
 
     static func replacingProperties(in text: String) -> String {
-        properties.reduce(text) { $0.replacing($1.swift, with: $1.node) }
+        var text = text
+        for property in properties {
+            text = text.replacing(property.swift, with: property.node)
+        }
+        return text
     }
 
     static func message(for error: any Error, settings: Settings) -> String {
@@ -34,26 +60,38 @@ enum OptionNames {
         if let underlying = error.underlying, !message.contains("\(underlying)") {
             message += " (\(underlying))"
         }
-        let candidates = subjects + [("security", tlsSetting(in: message, settings))]
-        guard let (prefix, setting) = candidates.first(where: { message.hasPrefix($0.prefix + " ") || message.hasPrefix($0.prefix + ":") })
-        else { return message }
-        let subject: String
-        if Settings.names.contains(setting + "File") {
-            subject =
-                settings.text(setting + "File") == nil
-                ? Settings.variable(setting) : "The content of \(settings.displayName(setting + "File"))"
-        } else {
-            subject = settings.displayName(setting)
+
+        let candidates = subjects + [(prefix: "security", setting: tlsSetting(in: message, settings))]
+        let subject = candidates.first { message.hasPrefix($0.prefix + " ") || message.hasPrefix($0.prefix + ":") }
+        guard let subject else { return message }
+        return source(of: subject.setting, in: settings) + message.dropFirst(subject.prefix.count)
+    }
+
+    /// Names the option, variable or file from which a setting's value came.
+    private static func source(of setting: String, in settings: Settings) -> String {
+        let fileSetting = setting + "File"
+        guard Settings.names.contains(fileSetting) else {
+            return settings.displayName(setting)
         }
-        return subject + message.dropFirst(prefix.count)
+        // A secret has no option of its own. It comes either from a file or from an environment variable.
+        if settings.text(fileSetting) != nil {
+            return "The content of \(settings.displayName(fileSetting))"
+        }
+        return Settings.variable(setting)
     }
 
     /// Returns the TLS setting that a `security` error is about. If the message quotes several paths, the first one identifies the setting.
     private static func tlsSetting(in message: String, _ settings: Settings) -> String {
-        let mentions = ["tlsCertificate", "tlsKey", "tlsRoots"].compactMap { name in
-            settings.text(name).flatMap { message.firstRange(of: "\"\($0)\"") }.map { (name: name, position: $0.lowerBound) }
+        var mentions: [(setting: String, position: String.Index)] = []
+        for setting in ["tlsCertificate", "tlsKey", "tlsRoots"] {
+            guard let path = settings.text(setting), let range = message.firstRange(of: "\"\(path)\"") else { continue }
+            mentions.append((setting, range.lowerBound))
         }
-        return mentions.min { $0.position < $1.position }?.name ?? (message.contains("trait") ? "tlsCertificate" : "tlsNames")
+        if let first = mentions.min(by: { $0.position < $1.position }) {
+            return first.setting
+        }
+        // Without a path, the error is about the missing TLS trait or about the allowed names.
+        return message.contains("trait") ? "tlsCertificate" : "tlsNames"
     }
 }
 #endif
