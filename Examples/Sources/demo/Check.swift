@@ -3,7 +3,7 @@ protocol Check: Sendable {
     var letter: String { get }
     var name: String { get }
     /// Runs the scenario while the background traffic continues. Throwing an error fails the check.
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome
 }
 
 /// The result that a check returns, with a description and measurements.

@@ -6,36 +6,55 @@ struct CheckAudit: Check {
     let letter = "j"
     let name = "the audit finds a row that changed behind the cache's back"
     private static let timeout = Duration.seconds(30)
+    private static let pollInterval = Duration.milliseconds(100)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let clients = stage.shops.all.map { ShopClient($0) }
-        let ids = try stage.takeProducts(4)
-        let id = ids.lowerBound
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let clients = environment.shops.all.map { ShopClient($0) }
+        // The page also reads the related products, so reserve those too.
+        let id = try environment.takeProducts(CheckPages.pagesPerProduct).lowerBound
         guard let first = clients.first else {
             throw CheckSetupError(description: "no instance is running")
         }
-        func reports() async throws -> Int {
-            try await clients.asyncMap { try await $0.statistics().staleRatings }.reduce(0, +)
-        }
 
-        let before = try await reports()
+        let earlierReports = try await Self.reportCount(of: clients)
         _ = try await first.page(id)
         try await first.addStarInDatabase(id)
         let start = ContinuousClock.now
         let wasStale = try await first.page(id).html.contains("0 stars")
-        while try await reports() == before, ContinuousClock.now - start < Self.timeout {
+
+        while try await Self.reportCount(of: clients) == earlierReports, ContinuousClock.now - start < Self.timeout {
             // Audits sample recently read keys. A cached page reads nothing, so request a URL that has not been cached yet.
-            _ = try await first.page(id, query: "?visit=\(Int((ContinuousClock.now - start).milliseconds))")
-            try await Task.sleep(for: .milliseconds(100))
+            let elapsed = ContinuousClock.now - start
+            _ = try await first.page(id, query: "?visit=\(Int(elapsed.milliseconds))")
+            try await Task.sleep(for: Self.pollInterval)
         }
         let delay = ContinuousClock.now - start
-        let reported = try await reports() - before
-        let fresh = try await clients.asyncMap { try await $0.page(id).html }.count { $0.contains("1 stars") }
+
+        let newReports = try await Self.reportCount(of: clients) - earlierReports
+        let pages = try await clients.asyncMap { try await $0.page(id) }
+        let freshPages = pages.count { $0.html.contains("1 stars") }
+        let wasReportedOnce = earlierReports == 0 && newReports == 1
         return CheckOutcome(
-            passed: wasStale && before == 0 && reported == 1 && fresh == clients.count,
-            detail: "the page was \(wasStale ? "" : "not ")stale after the change; \(before) reports before it, \(reported) after "
-                + "\(decimal(delay.milliseconds / 1_000, 1)) s; \(fresh) of \(clients.count) instances then served the new page",
-            figures: ["reports": Double(reported), "falseReports": Double(before), "reportedAfterMilliseconds": delay.milliseconds]
+            passed: wasStale && wasReportedOnce && freshPages == clients.count,
+            detail: """
+                the page was \(wasStale ? "stale" : "not stale") after the change; \
+                \(earlierReports) reports before it, \(newReports) after \(delay.inSeconds); \
+                \(freshPages) of \(clients.count) instances then served the new page
+                """,
+            figures: [
+                "reports": Double(newReports),
+                "falseReports": Double(earlierReports),
+                "reportedAfterMilliseconds": delay.milliseconds,
+            ]
         )
+    }
+
+    /// Returns the number of stale ratings that the audits of all shops have found.
+    private static func reportCount(of clients: [ShopClient]) async throws -> Int {
+        var count = 0
+        for client in clients {
+            count += try await client.statistics().staleRatings
+        }
+        return count
     }
 }

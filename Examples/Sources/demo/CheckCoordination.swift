@@ -1,70 +1,130 @@
+import NIOHTTP1
 import ShopAPI
 
 /// Check (k) kills the instance that runs the singleton. The job must move, and login limits, claims and announcements must keep working.
 struct CheckCoordination: Check {
     let letter = "k"
     let name = "the instance that runs the singleton is killed"
-    private static let users = 1...20
-    private static let days = 1...20
-    private static let loginLimit = 5
+    /// The paths at which 20 users log in, and at which the reports of 20 days are claimed.
+    private static let loginPaths = (1...20).map { "/logins/user-\($0)" }
+    private static let reportPaths = (1...20).map { "/reports/\($0)" }
+    private static let loginsPerUserMax = 5
     private static let takeoverLimit = Duration.seconds(15)
+    private static let pollTimeout = Duration.seconds(30)
+    private static let pollInterval = Duration.milliseconds(20)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        _ = try await stage.shops.waitForCluster()
-        let shops = stage.shops.all
-        guard shops.count == 3 else {
-            throw CheckSetupError(description: "\(shops.count) instances are running, not 3")
+    /// The shop that runs the singleton's job, and the job's fencing token.
+    private struct Job {
+        var shop: ShopProcess
+        var token: Int64
+    }
+
+    /// What the check has seen before and after the kill.
+    private struct Observations {
+        var oldJob: Job
+        var newJob: Job
+        var exitSummary: String
+        var takeoverTime: Duration
+        var logins: [HTTPResponseStatus]
+        var claims: [HTTPResponseStatus]
+        var subscribers: Int
+        var warnedSubscribers: Int
+    }
+
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        try await environment.shops.waitForCluster()
+        let shops = environment.shops.all
+        guard shops.count == Shops.initialCount else {
+            throw CheckSetupError(description: "\(shops.count) instances are running, not \(Shops.initialCount)")
         }
-        let (victim, oldToken) = try await Self.waitForJob(among: shops)
+        let oldJob = try await Self.waitForJob(among: shops)
+        let victim = oldJob.shop
         let survivors = shops.filter { $0 !== victim }
 
         // Each user logs in once at every instance, and the victim claims every report.
-        var logins = try await Self.post(Self.users.map { "/logins/user-\($0)" }, to: shops)
-        var reports = try await Self.post(Self.days.map { "/reports/\($0)" }, to: [victim])
+        var logins = try await Self.post(Self.loginPaths, to: shops)
+        var claims = try await Self.post(Self.reportPaths, to: [victim])
         try await Self.announce("before", at: victim, to: shops)
-        try await Task.sleep(for: .milliseconds(500))  // Counts are replicated after the response has been sent.
+        try await Task.sleep(for: CachedProducts.replicationDelay)
 
         let killedAt = ContinuousClock.now
-        stage.shops.remove(victim)
+        environment.shops.remove(victim)
         victim.kill()
         let status = try await victim.termination()
-        for _ in 0..<2 {
-            logins += try await Self.post(Self.users.map { "/logins/user-\($0)" }, to: survivors)
-        }
-        reports += try await Self.post(Self.days.map { "/reports/\($0)" }, to: survivors)
-        try await Self.announce("after", at: survivors[0], to: survivors)
-        let (successor, newToken) = try await Self.waitForJob(among: survivors)
-        let takeover = ContinuousClock.now - killedAt
 
-        var warned = 0
-        for shop in survivors {
-            let sinceKill = try await ShopClient(shop).coordination().announcements.drop { $0 != "before" }
-            if sinceKill.contains(nil) {
-                warned += 1
-            }
+        // Two more rounds at both survivors take each user past the limit.
+        for _ in 0..<2 {
+            logins += try await Self.post(Self.loginPaths, to: survivors)
         }
-        let allowed = logins.count { $0 == 204 }
-        let denied = logins.count { $0 == 429 }
-        let limit = Self.users.count * Self.loginLimit
-        let granted = reports.count { $0 == 201 }
-        let refused = reports.count { $0 == 409 }
+        claims += try await Self.post(Self.reportPaths, to: survivors)
+        try await Self.announce("after", at: survivors[0], to: survivors)
+        let newJob = try await Self.waitForJob(among: survivors)
+        let takeoverTime = ContinuousClock.now - killedAt
+
+        let observations = Observations(
+            oldJob: oldJob,
+            newJob: newJob,
+            exitSummary: status.summary,
+            takeoverTime: takeoverTime,
+            logins: logins,
+            claims: claims,
+            subscribers: survivors.count,
+            warnedSubscribers: try await Self.countWarnedSubscribers(among: survivors)
+        )
+        return Self.outcome(of: observations)
+    }
+
+    private static func outcome(of seen: Observations) -> CheckOutcome {
+        let hasHigherToken = seen.newJob.token > seen.oldJob.token
+        let jobMoved = hasHigherToken && seen.takeoverTime <= takeoverLimit
+
+        let allowed = seen.logins.count { $0 == .noContent }
+        let denied = seen.logins.count { $0 == .tooManyRequests }
+        let limit = loginPaths.count * loginsPerUserMax
+        let limitHeld = allowed == limit && allowed + denied == seen.logins.count
+
+        let granted = seen.claims.count { $0 == .created }
+        let refused = seen.claims.count { $0 == .conflict }
+        let claimsHeld = granted == reportPaths.count && granted + refused == seen.claims.count
+
+        let allWereWarned = seen.warnedSubscribers == seen.subscribers
         return CheckOutcome(
-            passed: takeover <= Self.takeoverLimit && newToken > oldToken && allowed == limit && allowed + denied == logins.count
-                && granted == Self.days.count && granted + refused == reports.count && warned == survivors.count,
-            detail: "\(victim.name) (\(status.summary)): the job moved to \(successor.name) within \(decimal(takeover.milliseconds, 0)) ms "
-                + "with a \(newToken > oldToken ? "higher" : "stale") token, \(allowed) of \(logins.count) logins were allowed "
-                + "(the limit is \(limit)), \(granted) of \(reports.count) claims for \(Self.days.count) reports were granted, "
-                + "announcements arrived before and after the kill, and \(warned) of \(survivors.count) subscribers were told of a possible loss",
+            passed: jobMoved && limitHeld && claimsHeld && allWereWarned,
+            detail: """
+                \(seen.oldJob.shop.name) (\(seen.exitSummary)): the job moved to \(seen.newJob.shop.name) \
+                within \(seen.takeoverTime.inMilliseconds()) with a \(hasHigherToken ? "higher" : "stale") token, \
+                \(allowed) of \(seen.logins.count) logins were allowed (the limit is \(limit)), \
+                \(granted) of \(seen.claims.count) claims for \(reportPaths.count) reports were granted, \
+                announcements arrived before and after the kill, \
+                and \(seen.warnedSubscribers) of \(seen.subscribers) subscribers were told of a possible loss
+                """,
             figures: [
-                "takeoverMilliseconds": takeover.milliseconds, "allowedLogins": Double(allowed), "deniedLogins": Double(denied),
-                "grantedClaims": Double(granted), "refusedClaims": Double(refused), "warnedSubscribers": Double(warned),
+                "takeoverMilliseconds": seen.takeoverTime.milliseconds,
+                "allowedLogins": Double(allowed),
+                "deniedLogins": Double(denied),
+                "grantedClaims": Double(granted),
+                "refusedClaims": Double(refused),
+                "warnedSubscribers": Double(seen.warnedSubscribers),
             ]
         )
     }
 
+    /// Counts the shops that were told that announcements may have been lost since the kill.
+    private static func countWarnedSubscribers(among shops: [ShopProcess]) async throws -> Int {
+        var count = 0
+        for shop in shops {
+            let announcements = try await ShopClient(shop).coordination().announcements
+            let sinceKill = announcements.drop { $0 != "before" }
+            if sinceKill.contains(nil) {
+                count += 1
+            }
+        }
+        return count
+    }
+
     /// Posts each path to each shop, and returns the statuses.
-    private static func post(_ paths: [String], to shops: [ShopProcess]) async throws -> [Int] {
-        var statuses: [Int] = []
+    private static func post(_ paths: [String], to shops: [ShopProcess]) async throws -> [HTTPResponseStatus] {
+        var statuses: [HTTPResponseStatus] = []
         for shop in shops {
             let client = ShopClient(shop)
             for path in paths {
@@ -78,36 +138,37 @@ struct CheckCoordination: Check {
         _ = try await ShopClient(sender).post("/announcements/\(text)")
         for shop in shops {
             let client = ShopClient(shop)
-            _ = try await poll("\(shop.name) did not receive the announcement \"\(text)\"") {
+            _ = try await poll(failure: "\(shop.name) did not receive the announcement \"\(text)\"") {
                 try await client.coordination().announcements.firstIndex(of: text)
             }
         }
     }
 
     /// Waits until a shop runs the job, and throws if several do.
-    private static func waitForJob(among shops: [ShopProcess]) async throws -> (shop: ShopProcess, token: Int64) {
+    private static func waitForJob(among shops: [ShopProcess]) async throws -> Job {
         let clients = shops.map { ShopClient($0) }
-        return try await poll("no instance runs the job") {
-            var holders: [(shop: ShopProcess, token: Int64)] = []
+        return try await poll(failure: "no instance runs the job") {
+            var jobs: [Job] = []
             for client in clients {
                 if let token = try await client.coordination().jobToken {
-                    holders.append((client.shop, token))
+                    jobs.append(Job(shop: client.shop, token: token))
                 }
             }
-            guard holders.count <= 1 else {
-                throw CheckSetupError(description: "\(holders.count) instances run the job at the same time")
+            guard jobs.count <= 1 else {
+                throw CheckSetupError(description: "\(jobs.count) instances run the job at the same time")
             }
-            return holders.first
+            return jobs.first
         }
     }
 
-    private static func poll<Value>(_ failure: String, _ find: () async throws -> Value?) async throws -> Value {
-        let deadline = ContinuousClock.now + .seconds(30)
+    /// Calls `find` until it returns a value. After the timeout, throws an error that has `failure` as its description.
+    private static func poll<Value>(failure: String, _ find: () async throws -> Value?) async throws -> Value {
+        let deadline = ContinuousClock.now + pollTimeout
         while ContinuousClock.now < deadline {
             if let value = try await find() {
                 return value
             }
-            try await Task.sleep(for: .milliseconds(20))
+            try await Task.sleep(for: pollInterval)
         }
         throw CheckSetupError(description: failure)
     }

@@ -3,6 +3,9 @@ import Synchronization
 
 /// The environment in which checks run. It provides the shops and a supply of products that the background traffic never reads.
 final class CheckEnvironment: Sendable {
+    /// The number of tasks that send requests when a check reads many products.
+    private static let workerCount = 16
+
     let shops: Shops
     let screen: Screen
     private let freeProducts: Mutex<ClosedRange<Int>>
@@ -27,28 +30,33 @@ final class CheckEnvironment: Sendable {
 
     /// Reads each product once, spreading the concurrent requests over the shops in round-robin order.
     /// - Returns: A description of each failed read, at most one per product. The array is empty if every read returned the right product.
-    @concurrent func read(_ ids: [Int], from shops: [ShopProcess], concurrency: Int = 16) async -> [String] {
+    @concurrent func read(_ ids: [Int], from shops: [ShopProcess]) async -> [String] {
         await withTaskGroup(of: [String].self) { group in
-            for worker in 0..<concurrency {
-                group.addTask {
-                    let clients = shops.map { ShopClient($0) }
-                    var problems: [String] = []
-                    for index in stride(from: worker, to: ids.count, by: concurrency) {
-                        let client = clients[(worker + index / concurrency) % clients.count]
-                        do {
-                            let product = try await client.product(ids[index])
-                            if product.id != ids[index] {
-                                problems.append("\(client.shop.name) returned product \(product.id) instead of \(ids[index])")
-                            }
-                        } catch {
-                            problems.append("\(client.shop.name): \(error)")
-                        }
-                    }
-                    return problems
-                }
+            for worker in 0..<Self.workerCount {
+                group.addTask { await Self.read(ids, from: shops, asWorker: worker) }
             }
             return await group.reduce(into: []) { $0 += $1 }
         }
+    }
+
+    /// Reads one worker's share of the products, and returns a description of each failed read.
+    private static func read(_ ids: [Int], from shops: [ShopProcess], asWorker worker: Int) async -> [String] {
+        let clients = shops.map { ShopClient($0) }
+        var problems: [String] = []
+        for index in stride(from: worker, to: ids.count, by: workerCount) {
+            let id = ids[index]
+            let round = index / workerCount
+            let client = clients[(worker + round) % clients.count]
+            do {
+                let product = try await client.product(id)
+                if product.id != id {
+                    problems.append("\(client.shop.name) returned product \(product.id) instead of \(id)")
+                }
+            } catch {
+                problems.append("\(client.shop.name): \(error)")
+            }
+        }
+        return problems
     }
 
     /// Returns how often each product was read from the database, summed over the given shops.
@@ -61,20 +69,17 @@ final class CheckEnvironment: Sendable {
     }
 
     /// Returns the products in `ids` that `shop` owns. The owner of each product is looked up through the shop `other`.
-    @concurrent func owned(
-        by shop: ShopProcess,
-        of ids: ClosedRange<Int>,
-        asking other: ShopProcess,
-        concurrency: Int = 16
-    ) async throws -> [Int] {
+    @concurrent func owned(by shop: ShopProcess, of ids: ClosedRange<Int>, asking other: ShopProcess) async throws -> [Int] {
         let owned = try await withThrowingTaskGroup(of: [Int].self) { group in
-            for worker in 0..<concurrency {
+            for worker in 0..<Self.workerCount {
                 group.addTask {
                     let client = ShopClient(other)
                     var owned: [Int] = []
-                    for id in stride(from: ids.lowerBound + worker, through: ids.upperBound, by: concurrency)
-                    where try await client.explanation(id).owner == shop.peer {
-                        owned.append(id)
+                    for id in stride(from: ids.lowerBound + worker, through: ids.upperBound, by: Self.workerCount) {
+                        let explanation = try await client.explanation(id)
+                        if explanation.owner == shop.peer {
+                            owned.append(id)
+                        }
                     }
                     return owned
                 }

@@ -5,41 +5,59 @@ struct CheckJoin: Check {
     let letter = "e"
     let name = "a new instance joins under load"
     private static let hitRatioMin = 0.5
+    /// How long the new instance's reads are counted.
+    private static let observationTime = Duration.seconds(3)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let before = stage.shops.all
-        let failures = FailureWatch(before)
-        let queriesBefore = try await before.asyncMap { try await ShopClient($0).statistics().databaseQueries }.reduce(0, +)
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let oldShops = environment.shops.all
+        let failures = FailureWatch(oldShops)
+        let queriesBefore = try await Self.databaseQueries(of: oldShops)
 
         let start = ContinuousClock.now
-        let joined = try await stage.shops.start(1)[0]
-        _ = try await joined.httpPort()
-        let listening = ContinuousClock.now - start
-        _ = try await stage.shops.waitForCluster()
-        let member = ContinuousClock.now - start
+        let newShop = try await environment.shops.start(1)[0]
+        _ = try await newShop.httpPort()
+        let timeToListen = ContinuousClock.now - start
+        try await environment.shops.waitForCluster()
+        let timeToJoin = ContinuousClock.now - start
 
-        let first = try await ShopClient(joined).statistics().cache
-        try await Task.sleep(for: .seconds(3))
-        let cache = try await ShopClient(joined).statistics().cache
-        let queries = try await stage.shops.all.asyncMap { try await ShopClient($0).statistics().databaseQueries }.reduce(0, +)
+        let before = try await ShopClient(newShop).statistics().cache
+        try await Task.sleep(for: Self.observationTime)
+        let after = try await ShopClient(newShop).statistics().cache
+        let queries = try await Self.databaseQueries(of: environment.shops.all) - queriesBefore
 
         // `hits` includes every read that another peer answered, even if that peer had to load the product.
-        let hits = cache.hits - first.hits
-        let reads = hits + cache.misses - first.misses
-        let share = Double(hits) / Double(max(1, reads))
-        let failed = failures.count + joined.recorder.totals.failures
+        let hits = after.hits - before.hits
+        let misses = after.misses - before.misses
+        let reads = hits + misses
+        let hitRatio = Double(hits) / Double(max(1, reads))
+        let failed = failures.count + newShop.recorder.totals.failures
         return CheckOutcome(
-            passed: failed == 0 && hits > 0 && share >= Self.hitRatioMin,
-            detail: "\(joined.name) was listening after \(decimal(listening.milliseconds, 0)) ms, "
-                + "all \(stage.shops.all.count) instances saw each other after \(decimal(member.milliseconds, 0)) ms, "
-                + "\(decimal(100 * share, 1)) % of its \(reads) reads in the next 3 s were served from its own cache "
-                + "or by another instance (which may have queried the database), "
-                + "\(failed) requests failed\(failures.reasons), \(queries - queriesBefore) database queries in total during the check",
+            passed: failed == 0 && hits > 0 && hitRatio >= Self.hitRatioMin,
+            detail: """
+                \(newShop.name) was listening after \(timeToListen.inMilliseconds()), \
+                all \(environment.shops.all.count) instances saw each other after \(timeToJoin.inMilliseconds()), \
+                \(percent(hitRatio)) of its \(reads) reads in the next \(Self.observationTime.components.seconds) s \
+                were served from its own cache or by another instance (which may have queried the database), \
+                \(failed) requests failed\(failures.reasons), \
+                \(queries) database queries in total during the check
+                """,
             figures: [
-                "listeningMilliseconds": listening.milliseconds, "memberMilliseconds": member.milliseconds, "reads": Double(reads),
-                "hits": Double(hits), "hitShare": share, "failedRequests": Double(failed),
-                "databaseQueries": Double(queries - queriesBefore),
+                "listeningMilliseconds": timeToListen.milliseconds,
+                "memberMilliseconds": timeToJoin.milliseconds,
+                "reads": Double(reads),
+                "hits": Double(hits),
+                "hitShare": hitRatio,
+                "failedRequests": Double(failed),
+                "databaseQueries": Double(queries),
             ]
         )
+    }
+
+    private static func databaseQueries(of shops: [ShopProcess]) async throws -> Int {
+        var count = 0
+        for shop in shops {
+            count += try await ShopClient(shop).statistics().databaseQueries
+        }
+        return count
     }
 }

@@ -8,55 +8,97 @@ struct CheckKill: Check {
     private static let products = 600
     private static let savedProducts = 300
     private static let reloadedFractionMax = 0.05
+    /// How long the load continues after the survivors have detected the failure.
+    private static let observationTime = Duration.seconds(2)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let shops = stage.shops.all
-        guard shops.count == 3 else {
-            throw CheckSetupError(description: "\(shops.count) instances are running, not 3")
+    /// What the check has seen after the kill.
+    private struct Observations {
+        var victim: String
+        var exitSummary: String
+        var detectionTime: Duration
+        var backgroundRequests: Int
+        var backgroundFailures: FailureWatch
+        /// The number of products that the victim owned. Each was read once after the kill.
+        var ownedProducts: Int
+        var readProblems: [String]
+        var reloadedProducts: Int
+        var writes: WriteLoad
+    }
+
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let shops = environment.shops.all
+        guard shops.count == Shops.initialCount else {
+            throw CheckSetupError(description: "\(shops.count) instances are running, not \(Shops.initialCount)")
         }
         let victim = shops[1]
         let survivors = shops.filter { $0 !== victim }
-        let ids = try stage.takeProducts(Self.products)
-        let savers = WriteLoad(Array(try stage.takeProducts(Self.savedProducts)))
-        try await CachedProducts.fill(ids, stage: stage, shops: shops)
-        let owned = try await stage.owned(by: victim, of: ids, asking: survivors[0])
-        let before = try await stage.queries(ids, by: survivors)
+        let ids = try environment.takeProducts(Self.products)
+        let writes = WriteLoad(Array(try environment.takeProducts(Self.savedProducts)))
+        try await CachedProducts.fill(ids, environment: environment, shops: shops)
+        let owned = try await environment.owned(by: victim, of: ids, asking: survivors[0])
+        let queriesBefore = try await environment.queries(ids, by: survivors)
         let failures = FailureWatch(survivors)
-        let requestsBefore = survivors.reduce(0) { $0 + $1.recorder.totals.requests }
+        let requestsBefore = Self.backgroundRequests(to: survivors)
 
-        async let saving: Void = savers.save(through: survivors)
-        while savers.saved == 0, savers.problems.isEmpty {
-            try await Task.sleep(for: .milliseconds(5))
-        }
-        stage.shops.remove(victim)
+        async let writing: Void = writes.run(through: survivors)
+        try await writes.waitForFirstSave()
+        environment.shops.remove(victim)
         victim.kill()
-        // Read the killed instance's products immediately. They are hardest to serve right after the kill.
-        async let membership = stage.shops.waitForCluster(ready: false)
-        let problems = await stage.read(owned, from: survivors)
-        let detectionTime = try await membership
-        try await Task.sleep(for: .seconds(2))
-        savers.stop()
-        await saving
-        let status = try await victim.termination()
-        let after = try await stage.queries(ids, by: survivors)
 
-        let reloaded = CachedProducts.readAgain(owned, before: before, after: after)
-        let share = Double(reloaded) / Double(owned.count)
-        let requests = survivors.reduce(0) { $0 + $1.recorder.totals.requests } - requestsBefore + owned.count
-        let failed = failures.count + problems.count
-        let saveErrors = savers.problems
+        // Read the killed instance's products immediately. They are hardest to serve right after the kill.
+        async let detection = environment.shops.waitForCluster(until: .membersAgree)
+        let readProblems = await environment.read(owned, from: survivors)
+        let detectionTime = try await detection
+        try await Task.sleep(for: Self.observationTime)
+        writes.stop()
+        await writing
+
+        let status = try await victim.termination()
+        let queriesAfter = try await environment.queries(ids, by: survivors)
+        let observations = Observations(
+            victim: victim.name,
+            exitSummary: status.summary,
+            detectionTime: detectionTime,
+            backgroundRequests: Self.backgroundRequests(to: survivors) - requestsBefore,
+            backgroundFailures: failures,
+            ownedProducts: owned.count,
+            readProblems: readProblems,
+            reloadedProducts: CachedProducts.reloadedCount(of: owned, before: queriesBefore, after: queriesAfter),
+            writes: writes
+        )
+        return Self.outcome(of: observations)
+    }
+
+    private static func outcome(of seen: Observations) -> CheckOutcome {
+        let requests = seen.backgroundRequests + seen.ownedProducts
+        let failed = seen.backgroundFailures.count + seen.readProblems.count
+        let saveErrors = seen.writes.problems
+        let saves = seen.writes.saved + saveErrors.count
+        let reloadedFraction = Double(seen.reloadedProducts) / Double(seen.ownedProducts)
         return CheckOutcome(
-            passed: failed == 0 && saveErrors.isEmpty && share <= Self.reloadedFractionMax,
-            detail: "\(victim.name) (\(status.summary)): \(failed) of \(requests) requests to the survivors failed\(failures.reasons)"
-                + (problems.first.map { " (\($0))" } ?? "")
-                + ", \(saveErrors.count) of \(savers.saved + saveErrors.count) saves failed" + (saveErrors.first.map { " (\($0))" } ?? "")
-                + ", \(reloaded) of the \(owned.count) products it owned (\(decimal(100 * share, 1)) %) were reloaded from the database, "
-                + "the survivors detected the failure after \(decimal(detectionTime.milliseconds, 0)) ms",
+            passed: failed == 0 && saveErrors.isEmpty && reloadedFraction <= reloadedFractionMax,
+            detail: """
+                \(seen.victim) (\(seen.exitSummary)): \(failed) of \(requests) requests to the survivors failed\
+                \(seen.backgroundFailures.reasons)\(seen.readProblems.firstInParentheses), \
+                \(saveErrors.count) of \(saves) saves failed\(saveErrors.firstInParentheses), \
+                \(seen.reloadedProducts) of the \(seen.ownedProducts) products it owned (\(percent(reloadedFraction))) \
+                were reloaded from the database, \
+                the survivors detected the failure after \(seen.detectionTime.inMilliseconds())
+                """,
             figures: [
-                "requests": Double(requests), "failedRequests": Double(failed), "saves": Double(savers.saved),
-                "failedSaves": Double(saveErrors.count), "ownedProducts": Double(owned.count),
-                "readAgain": Double(reloaded), "readAgainShare": share, "noticedMilliseconds": detectionTime.milliseconds,
+                "requests": Double(requests),
+                "failedRequests": Double(failed),
+                "saves": Double(seen.writes.saved),
+                "failedSaves": Double(saveErrors.count),
+                "ownedProducts": Double(seen.ownedProducts),
+                "readAgain": Double(seen.reloadedProducts),
+                "readAgainShare": reloadedFraction,
+                "noticedMilliseconds": seen.detectionTime.milliseconds,
             ]
         )
+    }
+
+    private static func backgroundRequests(to shops: [ShopProcess]) -> Int {
+        shops.reduce(0) { $0 + $1.recorder.totals.requests }
     }
 }

@@ -8,63 +8,92 @@ struct CheckPause: Check {
     let letter = "h"
     let name = "an owner is paused for ten seconds while counters are incremented"
     private static let candidates = 1...200
-    private static let counters = 8
-    private static let pause = Duration.seconds(10)
+    private static let countersMax = 8
+    private static let pauseMin = Duration.seconds(10)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        // Make sure that there are three instances, so that the unpaused ones form a majority.
-        let missing = 3 - stage.shops.all.count
-        if missing > 0 {
-            let started = try await stage.shops.start(missing)
-            let names = started.map { $0.name }.joined(separator: " and ")
-            stage.screen.printMessage("Starting \(names), so that two of three instances keep running during the pause …")
-        }
-        _ = try await stage.shops.waitForCluster()
-        let shops = stage.shops.all
+    private struct Pause {
+        var duration: Duration
+        /// The number of increments that were acknowledged during the pause.
+        var increments: Int
+    }
+
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        try await Self.startMissingShops(in: environment)
+        let shops = environment.shops.all
         let owner = shops[0]
         let ids = try await Self.counters(ownedBy: owner, among: Self.candidates)
         let load = IncrementLoad(ids)
 
         async let running: Void = load.run(through: shops)
-        try await load.waitForIncrements(through: shops, "before the pause")
-        let beforePause = load.total.results.count
-        let start = ContinuousClock.now
-        do {
-            owner.pause()
-            defer { owner.resume() }
-            try await Task.sleep(for: Self.pause / 2)
-            // Keep the owner paused until the other instances have taken over its counters. Otherwise, the owner's counters would never
-            // become stale. On a busy machine, this wait may extend the pause.
-            try await load.waitForIncrements(through: Array(shops.dropFirst()), "during the pause")
-            try await Task.sleep(until: start + Self.pause)
-        }
-        let paused = ContinuousClock.now - start
-        let duringPause = load.total.results.count - beforePause
-        _ = try await stage.shops.waitForCluster()
-        try await load.waitForIncrements(through: shops, "after the pause")
+        try await load.waitForIncrements(through: shops, phase: "before the pause")
+        let pause = try await Self.pause(owner, others: Array(shops.dropFirst()), under: load)
+        try await environment.shops.waitForCluster()
+        try await load.waitForIncrements(through: shops, phase: "after the pause")
         load.stop()
         await running
 
+        return try await Self.outcome(of: load, pause: pause, owner: owner, shops: shops)
+    }
+
+    /// Makes sure that there are three instances, so that the unpaused ones form a majority.
+    private static func startMissingShops(in environment: CheckEnvironment) async throws {
+        let missing = Shops.initialCount - environment.shops.all.count
+        if missing > 0 {
+            let started = try await environment.shops.start(missing)
+            let names = started.map(\.name).joined(separator: " and ")
+            environment.screen.printMessage("Starting \(names), so that two of three instances keep running during the pause …")
+        }
+        try await environment.shops.waitForCluster()
+    }
+
+    private static func pause(_ owner: ShopProcess, others: [ShopProcess], under load: IncrementLoad) async throws -> Pause {
+        let incrementsBefore = load.total.results.count
+        let start = ContinuousClock.now
+        try await owner.whilePaused {
+            try await Task.sleep(for: pauseMin / 2)
+            // Keep the owner paused until the other instances have taken over its counters. Otherwise, the owner's counters would never
+            // become stale. On a busy machine, this wait may extend the pause.
+            try await load.waitForIncrements(through: others, phase: "during the pause")
+            try await Task.sleep(until: start + pauseMin)
+        }
+        return Pause(duration: ContinuousClock.now - start, increments: load.total.results.count - incrementsBefore)
+    }
+
+    /// Reads every counter through every shop, and compares it with the increments that the shops acknowledged.
+    private static func outcome(of load: IncrementLoad, pause: Pause, owner: ShopProcess, shops: [ShopProcess]) async throws -> CheckOutcome
+    {
         var lost = 0
-        var doubled = 0
+        var countedTwice = 0
         let clients = shops.map { ShopClient($0) }
-        for id in ids {
+        for id in load.ids {
             let tally = load.tally(of: id)
             let counts = try await clients.asyncMap { try await $0.views(id) }
             lost += counts.map(tally.lost).max() ?? 0
-            doubled += counts.map(tally.countedTwice).max() ?? 0
+            countedTwice += counts.map(tally.countedTwice).max() ?? 0
         }
+
         let total = load.total
+        var detail = """
+            \(owner.name) owned \(load.ids.count) counters and was paused for \(pause.duration.inSeconds): \
+            of \(total.results.count) acknowledged increments (\(pause.increments) during the pause), \
+            \(lost) were lost and \(countedTwice) were counted twice; \
+            \(total.rejected) were rejected and \(total.indeterminate) had an unknown outcome
+            """
+        if let first = total.errors.first {
+            detail += "; \(total.errors.count) failed unexpectedly (\(first))"
+        }
         return CheckOutcome(
-            passed: lost == 0 && doubled == 0 && total.errors.isEmpty,
-            detail: "\(owner.name) owned \(ids.count) counters and was paused for \(decimal(paused.milliseconds / 1_000, 1)) s: "
-                + "of \(total.results.count) acknowledged increments (\(duringPause) during the pause), \(lost) were lost and "
-                + "\(doubled) were counted twice; \(total.rejected) were rejected and \(total.indeterminate) had an unknown outcome"
-                + (total.errors.first.map { "; \(total.errors.count) failed unexpectedly (\($0))" } ?? ""),
+            passed: lost == 0 && countedTwice == 0 && total.errors.isEmpty,
+            detail: detail,
             figures: [
-                "counters": Double(ids.count), "pausedMilliseconds": paused.milliseconds, "acknowledged": Double(total.results.count),
-                "acknowledgedDuringPause": Double(duringPause), "lost": Double(lost), "countedTwice": Double(doubled),
-                "rejected": Double(total.rejected), "indeterminate": Double(total.indeterminate),
+                "counters": Double(load.ids.count),
+                "pausedMilliseconds": pause.duration.milliseconds,
+                "acknowledged": Double(total.results.count),
+                "acknowledgedDuringPause": Double(pause.increments),
+                "lost": Double(lost),
+                "countedTwice": Double(countedTwice),
+                "rejected": Double(total.rejected),
+                "indeterminate": Double(total.indeterminate),
                 "unexpectedErrors": Double(total.errors.count),
             ]
         )
@@ -73,7 +102,7 @@ struct CheckPause: Check {
     private static func counters(ownedBy shop: ShopProcess, among ids: ClosedRange<Int>) async throws -> [Int] {
         let client = ShopClient(shop)
         var owned: [Int] = []
-        for id in ids where owned.count < counters {
+        for id in ids where owned.count < countersMax {
             if try await client.viewsExplanation(id).owner == shop.peer {
                 owned.append(id)
             }

@@ -8,9 +8,9 @@ struct CheckSingleFlight: Check {
     private static let rounds = 5
     private static let callers = 200
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let shops = stage.shops.all
-        let ids = try stage.takeProducts(Self.rounds)
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let shops = environment.shops.all
+        let ids = try environment.takeProducts(Self.rounds)
         // Connect in advance so that the requests arrive at the same time.
         var connections: [HTTPConnection] = []
         defer {
@@ -19,7 +19,8 @@ struct CheckSingleFlight: Check {
             }
         }
         for caller in 0..<Self.callers {
-            connections.append(try await .open(port: try await shops[caller % shops.count].httpPort()))
+            let shop = shops[caller % shops.count]
+            connections.append(try await shop.connect())
         }
 
         var succeeded = 0
@@ -29,19 +30,26 @@ struct CheckSingleFlight: Check {
             succeeded += await Self.readConcurrently(id, over: connections)
             durations.append(ContinuousClock.now - start)
         }
-        let queries = try await stage.queries(ids, by: shops)
-        let maxQueries = ids.map { queries[$0] ?? 0 }.max() ?? 0
-        let total = queries.values.reduce(0, +)
-        let expected = Self.rounds * Self.callers
+        let slowestRound = durations.max() ?? .zero
+
+        let queries = try await environment.queries(ids, by: shops)
+        let maxQueries = ids.map { queries[$0, default: 0] }.max() ?? 0
+        let totalQueries = queries.values.reduce(0, +)
+        let requests = Self.rounds * Self.callers
         return CheckOutcome(
-            passed: succeeded == expected && total == Self.rounds && maxQueries == 1,
-            detail: "\(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: "
-                + "\(succeeded) of \(expected) succeeded, \(total) database queries, at most \(maxQueries) per product, "
-                + "slowest round \(decimal(durations.max()?.milliseconds ?? 0, 1)) ms",
+            passed: succeeded == requests && totalQueries == Self.rounds && maxQueries == 1,
+            detail: """
+                \(Self.rounds) products, \(Self.callers) concurrent requests each across \(shops.count) instances: \
+                \(succeeded) of \(requests) succeeded, \(totalQueries) database queries, at most \(maxQueries) per product, \
+                slowest round \(slowestRound.inMilliseconds(places: 1))
+                """,
             figures: [
-                "requests": Double(expected), "answered": Double(succeeded), "products": Double(Self.rounds),
-                "databaseQueries": Double(total), "databaseQueriesPerProductMax": Double(maxQueries),
-                "slowestRoundMilliseconds": durations.max()?.milliseconds ?? 0,
+                "requests": Double(requests),
+                "answered": Double(succeeded),
+                "products": Double(Self.rounds),
+                "databaseQueries": Double(totalQueries),
+                "databaseQueriesPerProductMax": Double(maxQueries),
+                "slowestRoundMilliseconds": slowestRound.milliseconds,
             ]
         )
     }
@@ -50,9 +58,16 @@ struct CheckSingleFlight: Check {
     @concurrent private static func readConcurrently(_ id: Int, over connections: [HTTPConnection]) async -> Int {
         await withTaskGroup(of: Bool.self) { group in
             for connection in connections {
-                group.addTask { (try? await connection.send(.GET, "/products/\(id)"))?.status == 200 }
+                group.addTask {
+                    let response = try? await connection.send(.GET, "/products/\(id)")
+                    return response?.status == .ok
+                }
             }
-            return await group.reduce(into: 0) { $0 += $1 ? 1 : 0 }
+            var succeeded = 0
+            for await isSuccess in group where isSuccess {
+                succeeded += 1
+            }
+            return succeeded
         }
     }
 }

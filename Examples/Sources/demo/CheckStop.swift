@@ -6,46 +6,55 @@ struct CheckStop: Check {
     let name = "an instance is stopped gracefully under load"
     private static let products = 450
     private static let timeout = Duration.seconds(25)
+    /// How long background failures are still counted after the instance has left.
+    private static let observationTime = Duration.seconds(1)
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let shops = stage.shops.all
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let shops = environment.shops.all
         guard shops.count > 1 else {
             throw CheckSetupError(description: "only \(shops.count) instance is running")
         }
         let leaving = shops[0]
         let others = Array(shops.dropFirst())
-        let ids = try stage.takeProducts(Self.products)
-        try await CachedProducts.fill(ids, stage: stage, shops: shops)
-        let owned = try await stage.owned(by: leaving, of: ids, asking: others[0])
-        let before = try await stage.queries(ids, by: others)
+        let ids = try environment.takeProducts(Self.products)
+        try await CachedProducts.fill(ids, environment: environment, shops: shops)
+        let owned = try await environment.owned(by: leaving, of: ids, asking: others[0])
+        let queriesBefore = try await environment.queries(ids, by: others)
         let failures = FailureWatch(others)
         let ownFailures = FailureWatch([leaving])
 
         let start = ContinuousClock.now
-        stage.shops.remove(leaving)
+        environment.shops.remove(leaving)
         leaving.terminate()
-        async let membership = stage.shops.waitForCluster(ready: false)
+        async let detection = environment.shops.waitForCluster(until: .membersAgree)
         let status = try await Self.termination(of: leaving)
-        let stopped = ContinuousClock.now - start
-        let detectionTime = try await membership
-        let problems = await stage.read(owned, from: others)
-        try await Task.sleep(for: .seconds(1))
-        let after = try await stage.queries(ids, by: others)
+        let timeToStop = ContinuousClock.now - start
+        let detectionTime = try await detection
 
-        let reloaded = CachedProducts.readAgain(owned, before: before, after: after)
+        let problems = await environment.read(owned, from: others)
+        try await Task.sleep(for: Self.observationTime)
+        let queriesAfter = try await environment.queries(ids, by: others)
+
+        let reloaded = CachedProducts.reloadedCount(of: owned, before: queriesBefore, after: queriesAfter)
         let failed = failures.count + problems.count
+        let exitedCleanly = status == .exited(0)
         return CheckOutcome(
-            passed: failed == 0 && status == .exited(0),
-            detail: "\(leaving.name) exited after \(decimal(stopped.milliseconds, 0)) ms (\(status.summary)), "
-                + "the others saw it leave after \(decimal(detectionTime.milliseconds, 0)) ms, "
-                + "\(failed) requests to them failed\(failures.reasons)"
-                + (problems.first.map { " (\($0))" } ?? "")
-                + ", \(ownFailures.count) requests to \(leaving.name) failed; "
-                + "\(reloaded) of the \(owned.count) products it owned were reloaded from the database",
+            passed: failed == 0 && exitedCleanly,
+            detail: """
+                \(leaving.name) exited after \(timeToStop.inMilliseconds()) (\(status.summary)), \
+                the others saw it leave after \(detectionTime.inMilliseconds()), \
+                \(failed) requests to them failed\(failures.reasons)\(problems.firstInParentheses), \
+                \(ownFailures.count) requests to \(leaving.name) failed; \
+                \(reloaded) of the \(owned.count) products it owned were reloaded from the database
+                """,
             figures: [
-                "stoppedMilliseconds": stopped.milliseconds, "noticedMilliseconds": detectionTime.milliseconds,
-                "failedRequests": Double(failed), "failedAtLeaving": Double(ownFailures.count), "ownedProducts": Double(owned.count),
-                "readAgain": Double(reloaded), "exitStatusIsZero": status == .exited(0) ? 1 : 0,
+                "stoppedMilliseconds": timeToStop.milliseconds,
+                "noticedMilliseconds": detectionTime.milliseconds,
+                "failedRequests": Double(failed),
+                "failedAtLeaving": Double(ownFailures.count),
+                "ownedProducts": Double(owned.count),
+                "readAgain": Double(reloaded),
+                "exitStatusIsZero": exitedCleanly ? 1 : 0,
             ]
         )
     }

@@ -16,6 +16,9 @@ struct CheckUpdate: Check {
     /// near-cache entry expires. To detect that case, the limit is only a quarter of `CacheOptions.nearFor`.
     private static let stalenessMax = Duration.milliseconds(250)
     private static let timeout = Duration.seconds(5)
+    private static let pollInterval = Duration.milliseconds(1)
+    /// The updated stock is at least this large, so that it differs from every generated stock.
+    private static let updatedStockMin = 1_000_000
 
     /// How quickly one of the other instances reflected an update.
     private struct Propagation: Sendable {
@@ -25,28 +28,43 @@ struct CheckUpdate: Check {
         var delay: Duration?
     }
 
-    func run(_ stage: CheckEnvironment) async throws -> CheckOutcome {
-        let shops = stage.shops.all
-        let ids = Array(try stage.takeProducts(Self.updates))
+    func run(_ environment: CheckEnvironment) async throws -> CheckOutcome {
+        let shops = environment.shops.all
+        let ids = Array(try environment.takeProducts(Self.updates))
         var propagations: [Propagation] = []
         for (index, id) in ids.enumerated() {
             propagations += try await Self.update(id, through: shops[index % shops.count], shops: shops)
         }
-        let stale = propagations.compactMap(\.staleFor)
-        let late = stale.filter { $0 > Self.stalenessMax }.count
-        let never = propagations.filter { $0.delay == nil }.count
-        let delays = propagations.compactMap { $0.delay?.milliseconds }.sorted()
-        let median = delays.isEmpty ? 0 : delays[delays.count / 2]
+        return Self.outcome(of: propagations)
+    }
+
+    private static func outcome(of propagations: [Propagation]) -> CheckOutcome {
+        let staleTimes = propagations.compactMap(\.staleFor)
+        let late = staleTimes.count { $0 > stalenessMax }
+        let timedOut = propagations.count { $0.delay == nil }
+        let delays = propagations.compactMap(\.delay).sorted()
+        let medianDelay = delays.isEmpty ? .zero : delays[delays.count / 2]
+        let maxDelay = delays.last ?? .zero
+
+        var detail = """
+            \(updates) updates, \(propagations.count) first reads on other instances: \(staleTimes.count) stale, \
+            \(late) still stale after \(stalenessMax.inMilliseconds()), \
+            new value visible after \(medianDelay.inMilliseconds(places: 1)) (median), \(maxDelay.inMilliseconds(places: 1)) (max)
+            """
+        if timedOut > 0 {
+            detail += "; \(timedOut) still stale after \(timeout)"
+        }
         return CheckOutcome(
-            passed: late == 0 && never == 0,
-            detail: "\(Self.updates) updates, \(propagations.count) first reads on other instances: \(stale.count) stale, "
-                + "\(late) still stale after \(decimal(Self.stalenessMax.milliseconds, 0)) ms, "
-                + "new value visible after \(decimal(median, 1)) ms (median), \(decimal(delays.last ?? 0, 1)) ms (max)"
-                + (never > 0 ? "; \(never) still stale after \(Self.timeout)" : ""),
+            passed: late == 0 && timedOut == 0,
+            detail: detail,
             figures: [
-                "updates": Double(Self.updates), "nextAnswers": Double(propagations.count), "oldAnswers": Double(stale.count),
-                "lateAnswers": Double(late), "neverNew": Double(never),
-                "newAfterMillisecondsMedian": median, "newAfterMillisecondsMax": delays.last ?? 0,
+                "updates": Double(updates),
+                "nextAnswers": Double(propagations.count),
+                "oldAnswers": Double(staleTimes.count),
+                "lateAnswers": Double(late),
+                "neverNew": Double(timedOut),
+                "newAfterMillisecondsMedian": medianDelay.milliseconds,
+                "newAfterMillisecondsMax": maxDelay.milliseconds,
             ]
         )
     }
@@ -60,7 +78,7 @@ struct CheckUpdate: Check {
         }
         let others = shops.filter { $0 !== writer }
         // Connect before the update, so that the first read follows it as closely as possible.
-        let connections = try await others.asyncMap { try await HTTPConnection.open(port: try await $0.httpPort()) }
+        let connections = try await others.asyncMap { try await $0.connect() }
         defer {
             for connection in connections {
                 connection.close()
@@ -70,7 +88,7 @@ struct CheckUpdate: Check {
         let client = ShopClient(writer)
         var product = try await client.product(id)
         product.priceCents += 1
-        product.stock = 1_000_000 + id
+        product.stock = updatedStockMin + id
         try await client.update(product)
         let updatedAt = ContinuousClock.now
 
@@ -93,14 +111,12 @@ struct CheckUpdate: Check {
         while ContinuousClock.now - start < timeout {
             let sentAt = ContinuousClock.now - start
             let response = try await connection.send(.GET, "/products/\(id)")
-            guard response.status == 200 else {
-                throw UnexpectedResponse(request: "GET /products/\(id)", status: response.status, text: String(buffer: response.body))
-            }
+            try response.require(.ok, request: "GET /products/\(id)")
             if String(buffer: response.body).contains(expected) {
                 return Propagation(staleFor: staleFor, delay: ContinuousClock.now - start)
             }
             staleFor = sentAt
-            try await Task.sleep(for: .milliseconds(1))
+            try await Task.sleep(for: pollInterval)
         }
         return Propagation(staleFor: staleFor, delay: nil)
     }

@@ -15,7 +15,7 @@ struct Demo: AsyncParsableCommand {
     var json = false
 
     @Option(help: "Time limit in seconds (30...3600). Checks that have not finished by then fail.")
-    var seconds = Build.current.defaultTimeLimitSeconds
+    var seconds = Int(Build.current.defaultTimeLimit.components.seconds)
 
     @Option(help: "Total HTTP requests per second across all instances (1...1000000).")
     var rate = Build.current.defaultRate
@@ -44,6 +44,10 @@ struct Demo: AsyncParsableCommand {
         }
     }
 
+    /// By convention, a process that is interrupted exits with this number plus the signal's number.
+    private static let signalExitCodeBase: Int32 = 128
+
+    /// The reason why a run has ended.
     private enum End: Sendable {
         case finished
         case failed(String)
@@ -58,16 +62,38 @@ struct Demo: AsyncParsableCommand {
         let folder = FileManager.default.temporaryDirectory.appending(path: "peercache-demo-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
 
-        // The first task to finish cancels the others. The group returns once all shop processes have exited.
-        let end = await withTaskGroup(of: End?.self) { group in
-            let performance = DemoRun(demo: self, folder: folder, screen: screen, report: report)
+        let demoRun = DemoRun(demo: self, folder: folder, screen: screen, report: report)
+        let end = await perform(demoRun, interruptedBy: signals, screen: screen)
+        if let reason = failureReason(for: end) {
+            report.complete(DemoRun.checks, reason: reason)
+        }
+        if json {
+            report.printJSON()
+        } else {
+            report.printSummary()
+        }
+
+        // Keep the logs only if a check failed and the run was not interrupted.
+        let exitCode = Self.exitCode(for: end, report: report)
+        if exitCode == .failure {
+            FileHandle.standardError.write(Data("The instance logs are in \(folder)\n".utf8))
+        } else {
+            try? FileManager.default.removeItem(atPath: folder)
+        }
+        throw exitCode
+    }
+
+    /// Performs the run until it finishes, a signal arrives or the time is up. Returns once all shop processes have exited.
+    private func perform(_ demoRun: DemoRun, interruptedBy signals: UnixSignalsSequence, screen: Screen) async -> End {
+        // A task returns nil if it was cancelled. The first task to return anything else cancels the others.
+        await withTaskGroup(of: End?.self) { group in
             group.addTask {
                 do {
-                    try await performance.run()
+                    try await demoRun.run()
+                    return .finished
                 } catch {
                     return .failed("\(error)")
                 }
-                return .finished
             }
             group.addTask {
                 for await signal in signals {
@@ -78,41 +104,40 @@ struct Demo: AsyncParsableCommand {
             group.addTask { [seconds] in
                 do {
                     try await Task.sleep(for: .seconds(seconds))
+                    return .timeIsUp
                 } catch {
                     return nil
                 }
-                return .timeIsUp
             }
-            var first: End?
-            while first == nil, let next = await group.next() {
-                first = next
+
+            var end: End?
+            while end == nil, let next = await group.next() {
+                end = next
             }
             screen.keepTable()
             group.cancelAll()
-            return first ?? .finished
+            return end ?? .finished
         }
+    }
 
-        var exitCode: Int32 = 0
+    /// Returns the reason to report for the checks that have no result, or nil if all checks have run.
+    private func failureReason(for end: End) -> String? {
         switch end {
         case .finished:
-            break
+            nil
         case .failed(let reason):
-            report.complete(DemoRun.checks, reason: reason)
+            reason
         case .timeIsUp:
-            report.complete(DemoRun.checks, reason: "did not finish within \(seconds) seconds")
-        case .interrupted(let signal):
-            report.complete(DemoRun.checks, reason: "interrupted")
-            exitCode = 128 + signal.rawValue
+            "did not finish within \(seconds) seconds"
+        case .interrupted:
+            "interrupted"
         }
-        report.finish(json: json)
-        if report.hasFailures, exitCode == 0 {
-            exitCode = 1
+    }
+
+    private static func exitCode(for end: End, report: Report) -> ExitCode {
+        if case .interrupted(let signal) = end {
+            return ExitCode(signalExitCodeBase + signal.rawValue)
         }
-        if exitCode != 1 {  // Keep the logs only if a check failed and the run was not interrupted.
-            try? FileManager.default.removeItem(atPath: folder)
-        } else {
-            FileHandle.standardError.write(Data("The instance logs are in \(folder)\n".utf8))
-        }
-        throw ExitCode(exitCode)
+        return report.hasFailures ? .failure : .success
     }
 }

@@ -3,30 +3,38 @@ import Foundation
 /// One run of the demo. It starts the shops, the traffic and the live table, and then runs the checks in sequence.
 struct DemoRun: Sendable {
     static let checks: [any Check] = [
-        CheckSingleFlight(), CheckUpdate(), CheckTwoWriters(), CheckKill(), CheckJoin(), CheckStop(), CheckOutage(), CheckPause(),
-        CheckPages(), CheckAudit(),
+        CheckSingleFlight(),
+        CheckUpdate(),
+        CheckTwoWriters(),
+        CheckKill(),
+        CheckJoin(),
+        CheckStop(),
+        CheckOutage(),
+        CheckPause(),
+        CheckPages(),
+        CheckAudit(),
         CheckCoordination(),
     ]
 
     private let screen: Screen
     private let report: Report
     private let shops: Shops
-    private let stage: CheckEnvironment
+    private let environment: CheckEnvironment
     private let requestsPerSecond: Int
     private let warmUp: Duration
 
     /// The shop's 20,000 products are split in two. The traffic uses most of them, and the rest stay uncached until a check needs them.
     private static let trafficProducts = 1...18_000
     private static let checkProducts = 18_001...20_000
+    private static let startupTimeout = Duration.seconds(60)
 
     init(demo: Demo, folder: String, screen: Screen, report: Report) {
         self.screen = screen
         self.report = report
         requestsPerSecond = demo.rate
-        warmUp = .seconds(min(8, max(2, (demo.seconds - 25) / 4)))
-        let own = Bundle.main.executableURL ?? URL(filePath: CommandLine.arguments[0])
+        warmUp = Self.warmUp(timeLimit: .seconds(demo.seconds))
         let settings = ShopProcess.Settings(
-            executable: own.resolvingSymlinksInPath().deletingLastPathComponent().appending(path: "shop").path,
+            executable: Self.shopExecutable,
             database: folder + "/shop.sqlite",
             logFolder: folder,
             cluster: "demo-\(UUID().uuidString.prefix(8))",
@@ -39,7 +47,21 @@ struct DemoRun: Sendable {
             callersPerShop: demo.callers
         )
         shops = Shops(settings: settings, traffic: traffic)
-        stage = CheckEnvironment(shops: shops, screen: screen, freeProducts: Self.checkProducts)
+        environment = CheckEnvironment(shops: shops, screen: screen, freeProducts: Self.checkProducts)
+    }
+
+    /// The path of the `shop` executable, which is built next to the demo's own.
+    private static var shopExecutable: String {
+        let demoExecutable = Bundle.main.executableURL ?? URL(filePath: CommandLine.arguments[0])
+        let folder = demoExecutable.resolvingSymlinksInPath().deletingLastPathComponent()
+        return folder.appending(path: "shop").path
+    }
+
+    /// Returns how long the traffic fills the cache before the first check. A short time limit leaves more of its time to the checks.
+    private static func warmUp(timeLimit: Duration) -> Duration {
+        let spareTime = timeLimit - .seconds(25)
+        let wholeSeconds = (spareTime / 4).components.seconds
+        return .seconds(min(8, max(2, wholeSeconds)))
     }
 
     /// Runs the demo and returns once all shop processes have exited. Throws if the cluster does not form.
@@ -47,21 +69,14 @@ struct DemoRun: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { await shops.run() }
-            screen.printMessage(Build.current.notice)
-            screen.printMessage("Starting three instances that share one database …")
-            _ = try await shops.start(3)
-            let formed = try await shops.waitForCluster(timeout: .seconds(60))
-            screen.printMessage(
-                "Cluster formed in \(decimal(formed.milliseconds, 0)) ms. Target for background traffic: \(requestsPerSecond) requests/s."
-            )
-            let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
-            screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
-            screen.printMessage(LiveTable.legend)
+            try await startCluster()
 
+            screen.printMessage(LiveTable.legend)
             group.addTask {
                 var table = LiveTable(shops: shops, screen: screen)
                 await table.run()
             }
+
             try await Task.sleep(for: warmUp)
             for check in Self.checks {
                 screen.printMessage("Next: (\(check.letter)) \(check.name) …")
@@ -70,10 +85,23 @@ struct DemoRun: Sendable {
         }
     }
 
+    private func startCluster() async throws {
+        screen.printMessage(Build.current.notice)
+        screen.printMessage("Starting three instances that share one database …")
+        _ = try await shops.start(Shops.initialCount)
+
+        let timeToForm = try await shops.waitForCluster(timeout: Self.startupTimeout)
+        screen.printMessage(
+            "Cluster formed in \(timeToForm.inMilliseconds()). Target for background traffic: \(requestsPerSecond) requests/s."
+        )
+        let pages = shops.all.compactMap(\.adminAddress).map { "http://\($0)/" }
+        screen.printMessage("Admin pages: \(pages.joined(separator: "  "))")
+    }
+
     /// Runs one check and turns its errors into a failed result. Throws only on cancellation, in which case the check has no result.
     private func result(of check: any Check) async throws -> CheckResult {
         do {
-            let outcome = try await check.run(stage)
+            let outcome = try await check.run(environment)
             return CheckResult(
                 check: check.letter,
                 name: check.name,

@@ -4,12 +4,33 @@ import NIOPosix
 
 /// A complete HTTP response.
 struct HTTPResponse: Sendable {
-    var status: Int
+    var status: HTTPResponseStatus
     var body: ByteBuffer
     /// Whether the server keeps the connection open after this response.
     var keepsAlive: Bool
     /// Whether the response came from the response cache, which adds an `Age` header.
     var isCached = false
+
+    /// Throws if the response has another status than the expected one.
+    /// - Parameter request: The description of the request for the error message.
+    func require(_ expected: HTTPResponseStatus, request: @autoclosure () -> String) throws {
+        guard status == expected else {
+            throw UnexpectedResponse(request: request(), response: self)
+        }
+    }
+}
+
+/// The error for an HTTP response with an unexpected status or body.
+struct UnexpectedResponse: Error, CustomStringConvertible {
+    private static let quotedCharactersMax = 200
+
+    var request: String
+    var response: HTTPResponse
+
+    var description: String {
+        let text = String(buffer: response.body).prefix(Self.quotedCharactersMax)
+        return "\(request) returned status \(response.status.code): \(text)"
+    }
 }
 
 /// The ways in which a request on an `HTTPConnection` can fail.
@@ -35,6 +56,8 @@ enum HTTPFailure: Error, CustomStringConvertible {
 /// This is not a general-purpose client. It is designed to report exactly what failed. It also uses little CPU, so that it does not slow
 /// down the shops on the same machine.
 struct HTTPConnection: Sendable {
+    static let defaultTimeout = Duration.seconds(5)
+
     private let channel: any Channel
 
     static func open(port: Int) async throws -> HTTPConnection {
@@ -58,10 +81,10 @@ struct HTTPConnection: Sendable {
         _ method: HTTPMethod,
         _ path: String,
         body: ByteBuffer? = nil,
-        timeout: TimeAmount = .seconds(5)
+        timeout: Duration = HTTPConnection.defaultTimeout
     ) async throws -> HTTPResponse {
         let answer = channel.eventLoop.makePromise(of: HTTPResponse.self)
-        let exchange = HTTPExchange(method: method, path: path, body: body, timeout: timeout, promise: answer)
+        let exchange = HTTPExchange(method: method, path: path, body: body, timeout: TimeAmount(timeout), promise: answer)
         // On a closed channel, the write fails before it reaches the handler, so the response promise must be failed here.
         channel.writeAndFlush(exchange).whenFailure { answer.fail($0) }
         return try await answer.futureResult.get()
@@ -69,91 +92,5 @@ struct HTTPConnection: Sendable {
 
     func close() {
         channel.close(promise: nil)
-    }
-}
-
-/// A request and the promise for its response. `HTTPConnection` passes both to `HTTPExchangeHandler` by writing them to the channel.
-private struct HTTPExchange: Sendable {
-    var method: HTTPMethod
-    var path: String
-    var body: ByteBuffer?
-    var timeout: TimeAmount
-    var promise: EventLoopPromise<HTTPResponse>
-}
-
-/// A channel handler that writes a request, assembles the response and enforces the request's timeout.
-private final class HTTPExchangeHandler: ChannelDuplexHandler {
-    typealias InboundIn = HTTPClientResponsePart
-    typealias OutboundIn = HTTPExchange
-    typealias OutboundOut = HTTPClientRequestPart
-
-    private struct Pending {
-        var promise: EventLoopPromise<HTTPResponse>
-        var timeout: Scheduled<Void>
-        var collected = HTTPResponse(status: 0, body: ByteBuffer(), keepsAlive: true)
-    }
-
-    private var pending: Pending?
-
-    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
-        let exchange = unwrapOutboundIn(data)
-        guard pending == nil else {
-            promise?.fail(HTTPFailure.busy)
-            return
-        }
-        let channel = context.channel
-        let timeout = context.eventLoop.assumeIsolated().scheduleTask(in: exchange.timeout) { [weak self] in
-            self?.fail(HTTPFailure.timedOut)
-            channel.close(promise: nil)  // A late response must not be mistaken for the response to the next request.
-        }
-        pending = Pending(promise: exchange.promise, timeout: timeout)
-
-        var head = HTTPRequestHead(version: .http1_1, method: exchange.method, uri: exchange.path)
-        head.headers.add(name: "host", value: "127.0.0.1")
-        if let body = exchange.body {
-            head.headers.add(name: "content-type", value: "application/json")
-            head.headers.add(name: "content-length", value: "\(body.readableBytes)")
-        }
-        context.write(wrapOutboundOut(.head(head)), promise: nil)
-        if let body = exchange.body {
-            context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
-        }
-        context.write(wrapOutboundOut(.end(nil)), promise: promise)
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        switch unwrapInboundIn(data) {
-        case .head(let head):
-            pending?.collected.status = Int(head.status.code)
-            pending?.collected.isCached = head.headers.contains(name: "age")
-            pending?.collected.keepsAlive = head.isKeepAlive
-        case .body(var part):
-            pending?.collected.body.writeBuffer(&part)
-        case .end:
-            guard let done = pending else { return }
-            pending = nil
-            done.timeout.cancel()
-            done.promise.succeed(done.collected)
-            if !done.collected.keepsAlive {
-                context.close(promise: nil)
-            }
-        }
-    }
-
-    func channelInactive(context: ChannelHandlerContext) {
-        fail(HTTPFailure.closed)
-        context.fireChannelInactive()
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        fail(error)
-        context.close(promise: nil)
-    }
-
-    private func fail(_ error: any Error) {
-        guard let failed = pending else { return }
-        pending = nil
-        failed.timeout.cancel()
-        failed.promise.fail(error)
     }
 }

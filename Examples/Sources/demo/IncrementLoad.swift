@@ -1,3 +1,4 @@
+import NIOHTTP1
 import Synchronization
 
 /// The outcomes of all attempts to increment a counter. The counter starts at zero.
@@ -11,7 +12,8 @@ struct Tally {
     /// A lower bound on the number of lost increments. If two increments returned the same count, one of them was lost. The final count
     /// alone might not reveal this loss, because an increment with an unknown outcome may have raised the count as well.
     func lost(finalCount: Int) -> Int {
-        results.count - Set(results.filter { (1..<finalCount + 1).contains($0) }).count
+        let confirmedResults = Set(results.filter { $0 >= 1 && $0 <= finalCount })
+        return results.count - confirmedResults.count
     }
 
     /// A lower bound on the number of extra increments. An extra increment is one that was applied twice, or was rejected but still
@@ -37,7 +39,8 @@ final class IncrementLoad: Sendable {
 
     private static let interval = Duration.milliseconds(50)
     private static let waitLimit = Duration.seconds(20)
-    private let ids: [Int]
+
+    let ids: [Int]
     private let state = Mutex(State())
 
     init(_ ids: [Int]) {
@@ -62,14 +65,23 @@ final class IncrementLoad: Sendable {
     }
 
     /// Waits until each of the shops has acknowledged a new increment of every counter.
-    func waitForIncrements(through shops: [ShopProcess], _ phase: String) async throws {
+    func waitForIncrements(through shops: [ShopProcess], phase: String) async throws {
         let start = ContinuousClock.now
         let callers = shops.flatMap { shop in ids.map { Caller(shop: shop.name, id: $0) } }
-        while let caller = state.withLock({ state in callers.first { state.lastSuccess[$0] ?? start <= start } }) {
+        while let caller = firstCaller(among: callers, withoutSuccessSince: start) {
             guard ContinuousClock.now - start < Self.waitLimit else {
                 throw CheckSetupError(description: "\(caller.shop) acknowledged no increment of counter \(caller.id) \(phase)")
             }
             try await Task.sleep(for: Self.interval)
+        }
+    }
+
+    private func firstCaller(among callers: [Caller], withoutSuccessSince start: ContinuousClock.Instant) -> Caller? {
+        state.withLock { state in
+            callers.first { caller in
+                guard let lastSuccess = state.lastSuccess[caller] else { return true }
+                return lastSuccess <= start
+            }
         }
     }
 
@@ -78,14 +90,21 @@ final class IncrementLoad: Sendable {
         await withDiscardingTaskGroup { group in
             for shop in shops {
                 for id in ids {
-                    group.addTask {
-                        let client = ShopClient(shop)
-                        while (try? await Task.sleep(for: Self.interval)) != nil, !self.state.withLock({ $0.isStopped }) {
-                            await self.increment(id, with: client)
-                        }
-                    }
+                    group.addTask { await self.incrementRepeatedly(id, through: shop) }
                 }
             }
+        }
+    }
+
+    private func incrementRepeatedly(_ id: Int, through shop: ShopProcess) async {
+        let client = ShopClient(shop)
+        while true {
+            try? await Task.sleep(for: Self.interval)
+            let isStopped = state.withLock { $0.isStopped }
+            if isStopped || Task.isCancelled {
+                return
+            }
+            await increment(id, with: client)
         }
     }
 
@@ -99,10 +118,10 @@ final class IncrementLoad: Sendable {
             }
         } catch {
             state.withLock { state in
-                switch (error as? UnexpectedResponse)?.status {
-                case 503:
+                switch (error as? UnexpectedResponse)?.response.status {
+                case .serviceUnavailable?:
                     state.tallies[id, default: Tally()].rejected += 1
-                case 504:
+                case .gatewayTimeout?:
                     state.tallies[id, default: Tally()].indeterminate += 1
                 default:
                     state.tallies[id, default: Tally()].errors.append("\(error)")

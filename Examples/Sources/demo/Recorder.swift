@@ -8,8 +8,8 @@ final class Recorder: Sendable {
     struct Interval {
         var requests = 0
         var failures = 0
-        var millisecondsP50 = 0.0
-        var millisecondsP99 = 0.0
+        var latencyP50 = Duration.zero
+        var latencyP99 = Duration.zero
     }
 
     /// The statistics since the shop started.
@@ -23,15 +23,17 @@ final class Recorder: Sendable {
     private struct State {
         var interval = Interval()
         var totals = Totals()
-        // Latencies are in microseconds, up to one minute, with a precision of 1 %.
-        var latencies = Histogram<UInt32>(highestTrackableValue: 60_000_000, numberOfSignificantValueDigits: .two)
+        /// The latencies in microseconds, with a precision of 1 %.
+        var latencies = Histogram<UInt32>(highestTrackableValue: Recorder.microseconds(latencyMax), numberOfSignificantValueDigits: .two)
     }
 
     private static let reasonsMax = 5
+    private static let latencyMax = Duration.seconds(60)
+
     private let state = Mutex(State())
 
     func success(after duration: Duration) {
-        let microseconds = UInt64(max(1, min(60_000_000, duration / .microseconds(1))))
+        let microseconds = max(1, Self.microseconds(min(duration, Self.latencyMax)))
         state.withLock { state in
             state.interval.requests += 1
             state.totals.requests += 1
@@ -55,12 +57,16 @@ final class Recorder: Sendable {
         state.withLock { state in
             var interval = state.interval
             if state.latencies.totalCount > 0 {
-                interval.millisecondsP50 = Double(state.latencies.valueAtPercentile(50)) / 1_000
-                interval.millisecondsP99 = Double(state.latencies.valueAtPercentile(99)) / 1_000
+                interval.latencyP50 = .microseconds(state.latencies.valueAtPercentile(50))
+                interval.latencyP99 = .microseconds(state.latencies.valueAtPercentile(99))
             }
             state.interval = Interval()
             state.latencies.reset()
             return interval
         }
+    }
+
+    private static func microseconds(_ duration: Duration) -> UInt64 {
+        UInt64(duration / .microseconds(1))
     }
 }

@@ -36,18 +36,18 @@ final class Report: Sendable {
 
     var hasFailures: Bool { results.withLock { $0.contains { !$0.passed } } }
 
-    /// Prints the summary or, if `json` is true, one JSON object per check.
-    func finish(json: Bool) {
-        let results = results.withLock { $0 }
-        if json {
-            for result in results {
-                screen.print(object: result)
-            }
-            return
+    /// Prints one JSON object per check.
+    func printJSON() {
+        for result in results.withLock({ $0 }) {
+            screen.print(object: result)
         }
-        let failed = results.filter { !$0.passed }.count
+    }
+
+    func printSummary() {
+        let results = results.withLock { $0 }
+        let passed = results.count { $0.passed }
         screen.printMessage("")
-        screen.printMessage("Summary: \(results.count - failed) of \(results.count) checks passed")
+        screen.printMessage("Summary: \(passed) of \(results.count) checks passed")
         for result in results {
             screen.printMessage(Self.line(result))
         }
@@ -63,6 +63,7 @@ final class Report: Sendable {
         """
 
     private static func line(_ result: CheckResult) -> String {
-        "\(result.passed ? "passed" : "FAILED") (\(result.check)) \(result.name): \(result.detail)"
+        let verdict = result.passed ? "passed" : "FAILED"
+        return "\(verdict) (\(result.check)) \(result.name): \(result.detail)"
     }
 }

@@ -3,11 +3,16 @@ import Synchronization
 
 /// Manages the demo's standard output. On a terminal, messages scroll above a table that is redrawn in place.
 final class Screen: Sendable {
+    /// If the output is not a terminal, the table's header is repeated after this many rows.
+    private static let linesPerHeader = 30
+    /// The width to assume if the terminal does not report one.
+    private static let defaultWidth = 120
+
     private let isTerminal: Bool
     private let isQuiet: Bool
+    /// The lines of the table that is on the screen. Its lock also keeps the output of different tasks apart.
     private let table = Mutex<[String]>([])
     private let linesSinceHeader = Mutex(Screen.linesPerHeader)
-    private static let linesPerHeader = 30
 
     /// - Parameter isQuiet: Whether to suppress everything except JSON objects.
     init(isQuiet: Bool) {
@@ -19,30 +24,43 @@ final class Screen: Sendable {
     func printMessage(_ message: String) {
         guard !isQuiet else { return }
         table.withLock { table in
-            guard isTerminal else {
-                return write(message + "\n")
+            if isTerminal {
+                write(erasing(table) + message + "\n" + joined(table))
+            } else {
+                write(message + "\n")
             }
-            write(erasing(table) + message + "\n" + joined(table))
         }
     }
 
     /// Redraws the table if the output is a terminal. Otherwise, prints the rows and repeats the header periodically.
-    func show(header: String, _ lines: [String]) {
+    func showTable(header: String, rows: [String]) {
         guard !isQuiet else { return }
         table.withLock { table in
-            guard isTerminal else {
-                let isDue = linesSinceHeader.withLock { count in
-                    let isDue = count >= Self.linesPerHeader
-                    count = isDue ? lines.count : count + lines.count
-                    return isDue
-                }
-                return write(joined(isDue ? [header] + lines : lines))
+            if isTerminal {
+                redraw(&table, with: [header] + rows)
+            } else {
+                append(rows, header: header)
             }
-            let width = width()
-            let old = table
-            table = ([header] + lines).map { String($0.prefix(width)) }  // A wrapped line would break the redrawing.
-            write(erasing(old) + joined(table))
         }
+    }
+
+    private func redraw(_ table: inout [String], with lines: [String]) {
+        let width = width()
+        let erasure = erasing(table)
+        table = lines.map { String($0.prefix(width)) }  // A wrapped line would break the redrawing.
+        write(erasure + joined(table))
+    }
+
+    private func append(_ rows: [String], header: String) {
+        var lines = rows
+        linesSinceHeader.withLock { count in
+            if count >= Self.linesPerHeader {
+                lines.insert(header, at: 0)
+                count = 0
+            }
+            count += rows.count
+        }
+        write(joined(lines))
     }
 
     /// Leaves the current table on the screen, so that the next message appears below it.
@@ -58,8 +76,12 @@ final class Screen: Sendable {
         write(String(decoding: data, as: UTF8.self) + "\n")
     }
 
+    /// Returns the terminal commands that erase the lines that were printed last.
     private func erasing(_ lines: [String]) -> String {
-        lines.isEmpty ? "" : "\u{1B}[\(lines.count)A\u{1B}[J"
+        guard !lines.isEmpty else { return "" }
+        let cursorUp = "\u{1B}[\(lines.count)A"
+        let eraseBelowCursor = "\u{1B}[J"
+        return cursorUp + eraseBelowCursor
     }
 
     private func joined(_ lines: [String]) -> String {
@@ -68,7 +90,8 @@ final class Screen: Sendable {
 
     private func width() -> Int {
         var size = winsize()
-        guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0 else { return 120 }
+        let status = ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size)
+        guard status == 0, size.ws_col > 0 else { return Self.defaultWidth }
         return Int(size.ws_col)
     }
 

@@ -4,16 +4,15 @@ import NIOFoundationCompat
 import NIOHTTP1
 import ShopAPI
 
-/// The error for an HTTP response with an unexpected status or body.
-struct UnexpectedResponse: Error, CustomStringConvertible {
-    var request: String
-    var status: Int
-    var text: String
-    var description: String { "\(request) returned status \(status): \(text.prefix(200))" }
-}
-
 /// A client for one shop's HTTP API. It opens a single connection on demand and must be used by only one task at a time.
 final class ShopClient {
+    /// A product's HTML page.
+    struct Page {
+        var html: String
+        /// Whether the page came from the response cache.
+        var isHit: Bool
+    }
+
     let shop: ShopProcess
     private var connection: HTTPConnection?
 
@@ -39,25 +38,19 @@ final class ShopClient {
         _ = try await request(.PUT, "/products/\(product.id)", body: body, as: Product.self)
     }
 
-    /// Returns a product's HTML page, and whether it came from the response cache.
-    func page(_ id: Int, query: String = "") async throws -> (html: String, isHit: Bool) {
-        let answer = try await send(.GET, "/pages/\(id)\(query)", timeout: .seconds(5))
-        let html = String(buffer: answer.body)
-        guard answer.status == 200 else {
-            throw UnexpectedResponse(request: "GET /pages/\(id)", status: answer.status, text: html)
-        }
-        return (html, answer.isCached)
+    func page(_ id: Int, query: String = "") async throws -> Page {
+        let response = try await send(.GET, "/pages/\(id)\(query)")
+        try response.require(.ok, request: "GET /pages/\(id)")
+        return Page(html: String(buffer: response.body), isHit: response.isCached)
     }
 
     /// Changes a product's rating in the database, without invalidating it.
     func addStarInDatabase(_ id: Int) async throws {
-        let answer = try await send(.POST, "/database/\(id)/rating", timeout: .seconds(5))
-        guard answer.status == 204 else {
-            throw UnexpectedResponse(request: "POST /database/\(id)/rating", status: answer.status, text: String(buffer: answer.body))
-        }
+        let path = "/database/\(id)/rating"
+        try await send(.POST, path).require(.noContent, request: "POST \(path)")
     }
 
-    func statistics(timeout: TimeAmount = .seconds(2)) async throws -> ShopStatistics {
+    func statistics(timeout: Duration = .seconds(2)) async throws -> ShopStatistics {
         try await request(.GET, "/stats", timeout: timeout, as: ShopStatistics.self)
     }
 
@@ -67,10 +60,8 @@ final class ShopClient {
 
     /// Makes the cached product expire immediately.
     func expire(_ id: Int) async throws {
-        let answer = try await send(.POST, "/cache/\(id)/expire", timeout: .seconds(5))
-        guard answer.status == 204 else {
-            throw UnexpectedResponse(request: "POST /cache/\(id)/expire", status: answer.status, text: String(buffer: answer.body))
-        }
+        let path = "/cache/\(id)/expire"
+        try await send(.POST, path).require(.noContent, request: "POST \(path)")
     }
 
     /// Increments the product's view counter and returns the new count. The timeout is long enough to outlast a pause of the shop.
@@ -96,49 +87,45 @@ final class ShopClient {
     }
 
     /// Sends a `POST` request without a body, and returns the response's status.
-    func post(_ path: String) async throws -> Int {
+    func post(_ path: String) async throws -> HTTPResponseStatus {
         try await send(.POST, path, timeout: .seconds(10)).status
     }
 
     /// Returns whether the shop reports that it is ready for traffic.
     func isReady() async -> Bool {
-        (try? await send(.GET, "/readyz", timeout: .seconds(1)))?.status == 200
+        let response = try? await send(.GET, "/readyz", timeout: .seconds(1))
+        return response?.status == .ok
     }
 
     private func request<Value: Decodable>(
         _ method: HTTPMethod,
         _ path: String,
         body: ByteBuffer? = nil,
-        timeout: TimeAmount = .seconds(5),
+        timeout: Duration = HTTPConnection.defaultTimeout,
         as type: Value.Type
     ) async throws -> Value {
-        let answer = try await send(method, path, body: body, timeout: timeout)
-        guard answer.status == 200 else {
-            throw UnexpectedResponse(
-                request: "\(shop.name): \(method) \(path)",
-                status: answer.status,
-                text: String(buffer: answer.body)
-            )
-        }
-        return try JSONDecoder().decode(type, from: answer.body)
+        let response = try await send(method, path, body: body, timeout: timeout)
+        try response.require(.ok, request: "\(shop.name): \(method) \(path)")
+        return try JSONDecoder().decode(type, from: response.body)
     }
 
     private func send(
         _ method: HTTPMethod,
         _ path: String,
         body: ByteBuffer? = nil,
-        timeout: TimeAmount
+        timeout: Duration = HTTPConnection.defaultTimeout
     ) async throws -> HTTPResponse {
-        let connection = try await opened()
+        let connection = try await openConnection()
         return try await connection.send(method, path, body: body, timeout: timeout)
     }
 
-    private func opened() async throws -> HTTPConnection {
+    /// Returns the current connection, or a new one if that has been closed.
+    private func openConnection() async throws -> HTTPConnection {
         if let connection, connection.isOpen {
             return connection
         }
-        let fresh = try await HTTPConnection.open(port: try await shop.httpPort())
-        connection = fresh
-        return fresh
+        let newConnection = try await shop.connect()
+        connection = newConnection
+        return newConnection
     }
 }

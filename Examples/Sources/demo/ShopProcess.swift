@@ -10,6 +10,7 @@ import SystemPackage
 /// Cancelling the task that called `run` stops the process with SIGTERM, followed by SIGKILL if necessary. If the demo itself is killed,
 /// the kernel closes the pipe to the shop's standard input and the shop stops by itself (`--exit-with-parent`).
 final class ShopProcess: Sendable {
+    /// The error for a shop that exited before it was listening.
     struct EndedEarly: Error, CustomStringConvertible {
         var name: String
         var status: String
@@ -39,6 +40,9 @@ final class ShopProcess: Sendable {
     private let ended: EventLoopPromise<TerminationStatus>
     private let state = Mutex(State())
 
+    /// How long a cancelled shop has between SIGTERM and SIGKILL.
+    private static let shutdownGracePeriod = Duration.seconds(5)
+
     private struct State {
         var processID: pid_t?
         var isListening = false
@@ -64,7 +68,7 @@ final class ShopProcess: Sendable {
         do {
             var options = PlatformOptions()
             options.processGroupID = 0  // Deliver Ctrl-C only to the demo, which then stops the shops in its own order.
-            options.teardownSequence = [.gracefulShutDown(allowedDurationToNextStep: .seconds(5))]
+            options.teardownSequence = [.gracefulShutDown(allowedDurationToNextStep: Self.shutdownGracePeriod)]
             let log = try FileDescriptor.open(
                 FilePath(log),
                 .writeOnly,
@@ -83,12 +87,7 @@ final class ShopProcess: Sendable {
                 self.state.withLock { $0.processID = execution.processIdentifier.value }
                 defer { self.state.withLock { $0.processID = nil } }
                 for try await line in execution.standardOutput.strings() {
-                    guard let port = Self.httpPort(in: line) else { continue }
-                    self.state.withLock { state in
-                        state.isListening = true
-                        state.adminAddress = line.split(separator: " ").first { $0.hasPrefix("admin=") }.map { String($0.dropFirst(6)) }
-                    }
-                    self.listening.succeed(port)
+                    self.handleOutput(line)
                 }
             }
             finish(result.terminationStatus)
@@ -111,20 +110,43 @@ final class ShopProcess: Sendable {
 
     private var arguments: [String] {
         [
-            "--port", "0", "--peer-port", "\(peerPort)", "--peers", peers.joined(separator: ","), "--admin-port", "0", "--name", name,
-            "--database", settings.database, "--cluster", settings.cluster, "--exit-with-parent",
+            "--port", "0",
+            "--peer-port", "\(peerPort)",
+            "--peers", peers.joined(separator: ","),
+            "--admin-port", "0",
+            "--name", name,
+            "--database", settings.database,
+            "--cluster", settings.cluster,
+            "--exit-with-parent",
         ]
     }
 
-    /// Parses the HTTP port from a line such as `listening http=127.0.0.1:8080 peer=127.0.0.1:7600 admin=127.0.0.1:7601`.
-    private static func httpPort(in line: String) -> Int? {
-        guard line.hasPrefix("listening http=") else { return nil }
-        return line.split(separator: " ")[1].split(separator: ":").last.flatMap { Int($0) }
+    /// Reads the addresses from a line such as `listening http=127.0.0.1:8080 peer=127.0.0.1:7600 admin=127.0.0.1:7601`.
+    private func handleOutput(_ line: String) {
+        guard line.hasPrefix("listening http="), let httpAddress = Self.field("http", in: line) else { return }
+        guard let portText = httpAddress.split(separator: ":").last, let port = Int(portText) else { return }
+        state.withLock { state in
+            state.isListening = true
+            state.adminAddress = Self.field("admin", in: line)
+        }
+        listening.succeed(port)
+    }
+
+    private static func field(_ name: String, in line: String) -> String? {
+        let prefix = name + "="
+        guard let word = line.split(separator: " ").first(where: { $0.hasPrefix(prefix) }) else { return nil }
+        return String(word.dropFirst(prefix.count))
     }
 
     /// Waits until the shop is listening and returns its HTTP port.
     func httpPort() async throws -> Int {
         try await listening.futureResult.get()
+    }
+
+    /// Waits until the shop is listening and opens a connection to it.
+    func connect() async throws -> HTTPConnection {
+        let port = try await httpPort()
+        return try await HTTPConnection.open(port: port)
     }
 
     /// The address of the cache's admin page as `host:port`, or nil if the shop is not listening yet.
@@ -154,17 +176,15 @@ final class ShopProcess: Sendable {
         signal(SIGTERM) { $0.isStopping = true }
     }
 
-    /// Sends SIGSTOP. The process keeps its connections open and answers nothing until `resume` is called.
-    func pause() {
-        signal(SIGSTOP) { _ in }
+    /// Stops the process with SIGSTOP while `body` runs. The process keeps its connections open and answers nothing.
+    func whilePaused(_ body: () async throws -> Void) async rethrows {
+        signal(SIGSTOP)
+        defer { signal(SIGCONT) }
+        try await body()
     }
 
-    /// Sends SIGCONT.
-    func resume() {
-        signal(SIGCONT) { _ in }
-    }
-
-    private func signal(_ number: Int32, _ change: (inout State) -> Void) {
+    /// Changes the state and sends a signal in one step, so that the traffic never sees the signal's effect without the change.
+    private func signal(_ number: Int32, _ change: (inout State) -> Void = { _ in }) {
         state.withLock { state in
             change(&state)
             guard let processID = state.processID else { return }

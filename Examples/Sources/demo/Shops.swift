@@ -5,6 +5,19 @@ import Synchronization
 
 /// Manages the shops of a demo run, including the tasks that run each shop's process and its traffic.
 final class Shops: Sendable {
+    /// The condition that ``waitForCluster(until:timeout:)`` waits for.
+    enum ClusterCondition {
+        /// Every running shop reports as many members as there are running shops.
+        case membersAgree
+        /// In addition, every shop reports that it is ready.
+        case ready
+    }
+
+    /// The number of shops that a run starts with.
+    static let initialCount = 3
+    private static let pendingStartsMax = 16
+    private static let pollInterval = Duration.milliseconds(5)
+
     private let settings: ShopProcess.Settings
     private let traffic: Traffic
     private let state = Mutex(State())
@@ -15,21 +28,22 @@ final class Shops: Sendable {
         var running: [ShopProcess] = []
         /// The shops that are waiting for `run` to launch them.
         var waiting: [ShopProcess] = []
-        var count = 0
+        /// The number of shops ever started, from which each new shop gets its name.
+        var startedCount = 0
         var isClosed = false
     }
 
     init(settings: ShopProcess.Settings, traffic: Traffic) {
         self.settings = settings
         self.traffic = traffic
-        (starts, startsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingOldest(16))
+        (starts, startsContinuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingOldest(Self.pendingStartsMax))
     }
 
     /// Runs the processes that `start` creates, along with their traffic. After cancellation, it returns once all processes have exited.
     func run() async {
         await withDiscardingTaskGroup { group in
             for await shop in starts {
-                state.withLock { $0.waiting.removeAll { $0 === shop } }
+                state.withLock { state in state.waiting.removeAll { $0 === shop } }
                 group.addTask { await shop.run() }
                 group.addTask { await self.traffic.drive(shop) }
             }
@@ -59,8 +73,8 @@ final class Shops: Sendable {
         return try state.withLock { state in
             guard !state.isClosed else { throw CancellationError() }
             return ports.map { port in
-                state.count += 1
-                let shop = ShopProcess(name: "shop-\(state.count)", peerPort: port, peers: peers, settings: settings)
+                state.startedCount += 1
+                let shop = ShopProcess(name: "shop-\(state.startedCount)", peerPort: port, peers: peers, settings: settings)
                 state.running.append(shop)
                 state.waiting.append(shop)
                 startsContinuation.yield(shop)
@@ -71,55 +85,56 @@ final class Shops: Sendable {
 
     /// Removes a shop from `all` without stopping its process.
     func remove(_ shop: ShopProcess) {
-        state.withLock { $0.running.removeAll { $0 === shop } }
+        state.withLock { state in state.running.removeAll { $0 === shop } }
     }
 
-    /// Waits until every running shop reports the expected member count, which is the number of running shops. If `ready` is true, every
-    /// shop must also report that it is ready.
+    /// Waits until the running shops meet the condition.
     /// - Returns: The time spent waiting.
-    func waitForCluster(ready: Bool = true, timeout: Duration = .seconds(20)) async throws -> Duration {
+    @discardableResult
+    func waitForCluster(until condition: ClusterCondition = .ready, timeout: Duration = .seconds(20)) async throws -> Duration {
         let shops = all
         let start = ContinuousClock.now
         try await withThrowingTaskGroup(of: Void.self) { group in
             for shop in shops {
-                group.addTask { try await Self.wait(for: shop, members: shops.count, ready: ready, timeout: timeout) }
+                group.addTask { try await Self.wait(for: shop, members: shops.count, until: condition, timeout: timeout) }
             }
             try await group.waitForAll()
         }
         return ContinuousClock.now - start
     }
 
+    /// The error for a shop that does not meet the condition in time.
     struct NoCluster: Error, CustomStringConvertible {
         var name: String
-        var wanted: Int
-        var seen: String
+        var expectedMembers: Int
+        var lastStatus: String
         var timeout: Duration
-        var description: String { "\(name) did not see \(wanted) members within \(timeout); last status: \(seen)" }
+        var description: String { "\(name) did not see \(expectedMembers) members within \(timeout); last status: \(lastStatus)" }
     }
 
-    private static func wait(for shop: ShopProcess, members: Int, ready: Bool, timeout: Duration) async throws {
+    private static func wait(for shop: ShopProcess, members: Int, until condition: ClusterCondition, timeout: Duration) async throws {
         let deadline = ContinuousClock.now + timeout
         let client = ShopClient(shop)
-        var seen = "no response"
+        var lastStatus = "no response"
         while ContinuousClock.now < deadline {
             do {
                 let statistics = try await client.statistics()
                 if statistics.memberCount == members {
-                    if !ready {
+                    if condition == .membersAgree {
                         return
                     }
                     if await client.isReady() {
                         return
                     }
                 }
-                seen = "\(statistics.members), ready: \(statistics.isReady)"
+                lastStatus = "\(statistics.members), ready: \(statistics.isReady)"
             } catch let error as ShopProcess.EndedEarly {
                 throw error
             } catch {
-                seen = "\(error)"
+                lastStatus = "\(error)"
             }
-            try await Task.sleep(for: .milliseconds(5))
+            try await Task.sleep(for: pollInterval)
         }
-        throw NoCluster(name: shop.name, wanted: members, seen: seen, timeout: timeout)
+        throw NoCluster(name: shop.name, expectedMembers: members, lastStatus: lastStatus, timeout: timeout)
     }
 }

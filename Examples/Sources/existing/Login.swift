@@ -8,8 +8,9 @@ struct User: ResponseCodable {
 /// solution.
 func addLogin(to router: Router<BasicRequestContext>, _ sessions: some PersistDriver) {
     router.post("login") { request, _ in
-        let id = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 36) }.joined(separator: "-")
-        let user = User(name: request.uri.queryParameters["name"].map(String.init) ?? "somebody")
+        let id = makeSessionID()
+        let name = request.uri.queryParameters["name"] ?? "somebody"
+        let user = User(name: String(name))
         try await sessions.create(key: id, value: user, expires: .seconds(3_600))
         var response = Response(status: .noContent)
         response.setCookie(Cookie(name: "session", value: id, path: "/", httpOnly: true, sameSite: .lax))
@@ -21,4 +22,10 @@ func addLogin(to router: Router<BasicRequestContext>, _ sessions: some PersistDr
         }
         return user
     }
+}
+
+/// Returns 256 random bits as text, so that the ID cannot be guessed.
+private func makeSessionID() -> String {
+    let parts = (0..<4).map { _ in UInt64.random(in: .min ... .max) }
+    return parts.map { String($0, radix: 36) }.joined(separator: "-")
 }

@@ -14,8 +14,7 @@ struct Accounts<Storage: PersistDriver>: Sendable {
             guard let name = request.uri.queryParameters["name"] else {
                 throw HTTPError(.badRequest, message: "Missing name. Use /login?name=Ada")
             }
-            // The session ID has 256 random bits, so it cannot be guessed.
-            let id = (0..<4).map { _ in String(UInt64.random(in: .min ... .max), radix: 36) }.joined(separator: "-")
+            let id = Self.makeSessionID()
             try await sessions.create(key: id, value: User(name: String(name)), expires: .seconds(3_600))
             var response = Response(status: .noContent)
             response.setCookie(Cookie(name: "session", value: id, path: "/", httpOnly: true, sameSite: .lax))
@@ -33,5 +32,11 @@ struct Accounts<Storage: PersistDriver>: Sendable {
             }
             return HTTPResponse.Status.noContent
         }
+    }
+
+    /// Returns 256 random bits as text, so that the ID cannot be guessed.
+    private static func makeSessionID() -> String {
+        let parts = (0..<4).map { _ in UInt64.random(in: .min ... .max) }
+        return parts.map { String($0, radix: 36) }.joined(separator: "-")
     }
 }

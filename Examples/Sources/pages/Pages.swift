@@ -8,19 +8,25 @@ struct Pages {
     static func main() async throws {
         let peer = try CachePeer(configuration: .fromEnvironment(cluster: "pages"))
         let router = Router()
-        Accounts(sessions: PeerCachePersistDriver(peer, name: "sessions")).add(to: router)
+        let sessions = PeerCachePersistDriver(peer, name: "sessions")
+        Accounts(sessions: sessions).add(to: router)
 
+        let pages = ResponseCache(peer, options: .init(staleFor: .seconds(600)))
         let articles = router.group("articles")
-        articles.add(middleware: ResponseCacheMiddleware(ResponseCache(peer, options: .init(staleFor: .seconds(600)))))
+        articles.add(middleware: ResponseCacheMiddleware(pages))
         articles.get { _, _ in try await page(title: "Articles") }
-        articles.get(":id") { _, context in try await page(title: "Article \(context.parameters.require("id", as: Int.self))") }
+        articles.get(":id") { _, context in
+            let id = try context.parameters.require("id", as: Int.self)
+            return try await page(title: "Article \(id)")
+        }
 
         // `Examples/measure-pages` uses this prebuilt page as the baseline for the cached pages.
         let constant = html(title: "Constant", text: text)
         router.get("constant") { _, _ in constant }
 
         let port = Environment().get("PORT", as: Int.self) ?? 8080
-        try await Application(router: router, configuration: .init(address: .hostname(port: port)), services: [peer]).runService()
+        let app = Application(router: router, configuration: .init(address: .hostname(port: port)), services: [peer])
+        try await app.runService()
     }
 
     /// Renders a page with a delay that simulates database queries and template rendering.

@@ -26,13 +26,19 @@ final class Coordination: Service {
         router.group()
             .add(middleware: RateLimitMiddleware(logins) { _, context in try context.parameters.require("user") })
             .post("/logins/:user") { _, _ in HTTPResponse.Status.noContent }
+
         router.post("/reports/:day") { [peer] _, context -> HTTPResponse.Status in
             let day = try context.parameters.require("day", as: UInt16.self)
-            return try await peer.claim("report-\(day)", for: .hours(24)) ? .created : .conflict
+            let isFirstClaim = try await peer.claim("report-\(day)", for: .hours(24))
+            return isFirstClaim ? .created : .conflict
         }
+
         router.post("/announcements/:text") { [announcements] _, context -> HTTPResponse.Status in
-            await announcements.publish(try context.parameters.require("text"), to: "everyone") ? .accepted : .serviceUnavailable
+            let text = try context.parameters.require("text")
+            let wasPublished = await announcements.publish(text, to: "everyone")
+            return wasPublished ? .accepted : .serviceUnavailable
         }
+
         router.get("/coordination") { _, _ in self.state.withLock { $0 } }
     }
 
@@ -47,15 +53,24 @@ final class Coordination: Service {
             }
         }
         async let job: Void = stocktaking.run()
+
         for await event in announcements.subscribe(to: "everyone").cancelOnGracefulShutdown() {
-            let text: String? =
-                if case .message(let text) = event {
-                    text
-                } else {
-                    nil
-                }
-            state.withLock { $0.announcements = $0.announcements.suffix(Self.announcementsMax - 1) + [text] }
+            if case .message(let text) = event {
+                record(announcement: text)
+            } else {
+                record(announcement: nil)
+            }
         }
         try await job
+    }
+
+    /// Adds an announcement to the latest ones. Nil records that announcements may have been lost.
+    private func record(announcement: String?) {
+        state.withLock { state in
+            state.announcements.append(announcement)
+            if state.announcements.count > Self.announcementsMax {
+                state.announcements.removeFirst()
+            }
+        }
     }
 }

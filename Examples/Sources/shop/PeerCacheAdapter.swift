@@ -18,8 +18,10 @@ extension CachePeer {
             cache.loadErrors = Int(counters.loadErrors)
             cache.coalescedWaits = Int(counters.coalescedWaits)
         }
+
+        let owners = snapshot.members.filter { $0.ownedSlots > 0 }
         var statistics = ShopStatistics(
-            members: snapshot.members.filter { $0.ownedSlots > 0 }.map(\.address).sorted(),
+            members: owners.map(\.address).sorted(),
             memberCount: snapshot.memberCount,
             isReady: readiness.isReady,
             cache: cache,
@@ -33,11 +35,12 @@ extension CachePeer {
     /// Waits until the peer is listening and returns the address that other peers connect to. Returns nil if the shop starts to shut
     /// down first. That includes a peer that fails to start, because the service group then shuts down the other services.
     func listeningAddress() async -> String? {
+        let pollInterval = Duration.milliseconds(10)
         while !Task.isCancelled && !Task.isShuttingDownGracefully {
             if let address {
                 return address
             }
-            try? await Task.sleep(for: .milliseconds(10))
+            try? await Task.sleep(for: pollInterval)
         }
         return nil
     }

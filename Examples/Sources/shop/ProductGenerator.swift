@@ -21,6 +21,10 @@ struct ProductGenerator {
         Int(next() % UInt64(bound))  // Modulo bias does not matter for sample data.
     }
 
+    private mutating func number(in range: ClosedRange<Int>) -> Int {
+        range.lowerBound + number(below: range.count)
+    }
+
     private mutating func word(_ words: [String]) -> String {
         words[number(below: words.count)]
     }
@@ -31,10 +35,8 @@ struct ProductGenerator {
         let material = word(Self.materials)
         let lowercaseThing = thing.lowercased()
         let name = "\(word(Self.qualities)) \(material) \(lowercaseThing) \(id)"
-        let sentences = (0..<(2 + number(below: 4))).map { _ in
-            "The \(lowercaseThing) is \(word(Self.lowercaseQualities)), made of \(word(Self.lowercaseMaterials))"
-                + " and suited for \(word(Self.uses))."
-        }
+        let sentenceCount = number(in: 2...5)
+        let sentences = (0..<sentenceCount).map { _ in sentence(about: lowercaseThing) }
         return Product(
             id: id,
             name: name,
@@ -43,6 +45,13 @@ struct ProductGenerator {
             priceCents: 99 + 10 * number(below: 50_000),
             stock: number(below: 500)
         )
+    }
+
+    private mutating func sentence(about thing: String) -> String {
+        let quality = word(Self.lowercaseQualities)
+        let material = word(Self.lowercaseMaterials)
+        let use = word(Self.uses)
+        return "The \(thing) is \(quality), made of \(material) and suited for \(use)."
     }
 
     private static let qualities = [

@@ -8,6 +8,7 @@ import ShopAPI
 /// handler reads, and removes the page when one of them changes.
 struct ProductPages: Sendable {
     static let ratingsCacheName = "ratings"
+    private static let relatedProductCount = 3
 
     private let store: ProductStore
     private let products: Cache<Int, Product>
@@ -23,26 +24,31 @@ struct ProductPages: Sendable {
         self.products = products
     }
 
-    func add(to router: Router<ShopContext>, productID: @escaping @Sendable (ShopContext) throws -> Int) {
-        router.group("pages").add(middleware: ResponseCacheMiddleware(pages)).get(":id") { _, context in try await page(productID(context))
-        }
+    func addRoutes(to router: Router<ShopContext>) {
+        router.group("pages")
+            .add(middleware: ResponseCacheMiddleware(pages))
+            .get(":id") { _, context in try await page(context.productID()) }
+
         // This route has a deliberate bug: it changes a rating without invalidating it. The audit finds the stale value.
         router.post("/database/:id/rating") { _, context in
-            try await store.addStar(productID(context))
+            try await store.addStar(context.productID())
             return HTTPResponse.Status.noContent
         }
     }
 
     /// Renders a product, its rating, and the next three products as related ones.
     private func page(_ id: Int) async throws -> Response {
-        async let related = products.getMany(id + 1...id + 3)
+        let relatedIDs = (id + 1)...(id + Self.relatedProductCount)
+        async let relatedByID = products.getMany(relatedIDs)
         guard let product = try await products.get(id) else {
-            throw HTTPError(.notFound, message: "There is no product \(id).")
+            throw HTTPError.noProduct(id)
         }
         let stars = try await ratings.get(id) ?? 0
-        let links = try await related.values.sorted { $0.id < $1.id }.map { "<li><a href=\"/pages/\($0.id)\">\(escaped($0.name))</a>" }
-        let html =
-            "<!doctype html><title>\(escaped(product.name))</title><h1>\(escaped(product.name))</h1><p>\(stars) stars<ul>\(links.joined())</ul>"
+        let related = try await relatedByID.values.sorted { $0.id < $1.id }
+
+        let name = escaped(product.name)
+        let links = related.map { "<li><a href=\"/pages/\($0.id)\">\(escaped($0.name))</a>" }
+        let html = "<!doctype html><title>\(name)</title><h1>\(name)</h1><p>\(stars) stars<ul>\(links.joined())</ul>"
         return Response(status: .ok, headers: [.contentType: "text/html; charset=utf-8"], body: .init(byteBuffer: ByteBuffer(string: html)))
     }
 

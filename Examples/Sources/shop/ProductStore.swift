@@ -9,6 +9,9 @@ struct DatabaseDown: Error {}
 ///
 /// Each read is delayed to simulate a remote database. The delay gives concurrent requests for the same product time to overlap.
 final class ProductStore: Sendable {
+    /// How long to wait for another process that is creating the database.
+    private static let creationTimeout = Duration.seconds(60)
+
     /// Reads have their own connection, so that they continue while a write waits for another process.
     private let reader: SQLiteDatabase
     private let writer: SQLiteDatabase
@@ -23,11 +26,18 @@ final class ProductStore: Sendable {
         /// The query counts of the initial products, indexed by product ID. Other products are counted only in `total`, so that the array
         /// cannot grow.
         var byProduct: [Int]
+
+        mutating func record(_ id: Int) {
+            total += 1
+            if byProduct.indices.contains(id) {
+                byProduct[id] += 1
+            }
+        }
     }
 
     /// Opens the database, creating and populating it if it does not exist. Several processes may call this concurrently.
     static func open(path: String, productCount: Int, queryDelay: Duration) async throws -> ProductStore {
-        try await FileLock.with(path: path + ".lock", timeout: .seconds(60)) {
+        try await FileLock.with(path: path + ".lock", timeout: creationTimeout) {
             let writer = try SQLiteDatabase(path: path)
             let storedCount = try await writer.withTransaction { database in
                 try createIfNeeded(database, productCount: productCount)
@@ -68,12 +78,7 @@ final class ProductStore: Sendable {
 
     /// Returns the product, or nil if it does not exist. Every call counts as one query, even if it fails.
     func product(_ id: Int) async throws -> Product? {
-        queries.withLock {
-            $0.total += 1
-            if $0.byProduct.indices.contains(id) {
-                $0.byProduct[id] += 1
-            }
-        }
+        queries.withLock { $0.record(id) }
         if queryDelay > .zero {
             try await Task.sleep(for: queryDelay)
         }
@@ -135,7 +140,8 @@ final class ProductStore: Sendable {
 
     /// Returns whether the database responds. This does not count as a query.
     func isReachable() async -> Bool {
-        (try? await reader.withConnection { try $0.integer("SELECT 1") }) == 1
+        let answer = try? await reader.withConnection { try $0.integer("SELECT 1") }
+        return answer == 1
     }
 
     /// The number of product queries since startup.
@@ -145,7 +151,8 @@ final class ProductStore: Sendable {
     func queryCounts(in ids: ClosedRange<Int>) -> [Int: Int] {
         queries.withLock { queries in
             var counts: [Int: Int] = [:]
-            for id in ids.clamped(to: 0...(queries.byProduct.count - 1)) where queries.byProduct[id] > 0 {
+            let countedIDs = ids.clamped(to: 0...productCount)
+            for id in countedIDs where queries.byProduct[id] > 0 {
                 counts[id] = queries.byProduct[id]
             }
             return counts

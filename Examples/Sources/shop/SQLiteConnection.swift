@@ -27,7 +27,7 @@ final class SQLiteConnection {
     }
 
     /// How long a statement waits for another process that is writing to the same file.
-    private static let busyTimeoutMilliseconds: Int32 = 10_000
+    private static let busyTimeout = Duration.seconds(10)
     /// `SQLITE_TRANSIENT`, which tells SQLite to copy a bound value. Swift cannot import the macro.
     private static let copyValue = unsafeBitCast(-1, to: sqlite3_destructor_type.self)
 
@@ -35,7 +35,7 @@ final class SQLiteConnection {
 
     init(path: String) throws {
         try check(sqlite3_open(path, &handle))
-        try check(sqlite3_busy_timeout(handle, Self.busyTimeoutMilliseconds))
+        try check(sqlite3_busy_timeout(handle, Int32(Self.busyTimeout / .milliseconds(1))))
         // With these settings, a process crash loses nothing, and a machine crash loses at most the latest writes.
         try execute("PRAGMA journal_mode = WAL")
         try execute("PRAGMA synchronous = NORMAL")
@@ -60,7 +60,8 @@ final class SQLiteConnection {
     /// Runs one statement and decodes its first row. Returns nil if there is no row.
     func firstRow<Result>(_ sql: String, _ values: [Value], decode: (Row) -> Result) throws -> Result? {
         var statement: OpaquePointer?
-        try check(sqlite3_prepare_v2(handle, sql, -1, &statement, nil))
+        let lengthUpToTerminator: Int32 = -1
+        try check(sqlite3_prepare_v2(handle, sql, lengthUpToTerminator, &statement, nil))
         defer { sqlite3_finalize(statement) }
 
         var position: Int32 = 1

@@ -27,6 +27,8 @@ struct ShopCommand: AsyncParsableCommand {
             """
     )
 
+    private static let shutdownTimeout = Duration.seconds(20)
+
     @OptionGroup var options: ShopOptions
 
     func run() async throws {
@@ -40,15 +42,7 @@ struct ShopCommand: AsyncParsableCommand {
 
         let store = try await openStore(settings)
         let peer = try CachePeer(configuration: settings.peerConfiguration(logger: logger))
-        // If the database is down, keep serving products for up to an hour after they expire.
-        let options = CacheOptions(ttl: .seconds(300), copies: 2, staleFor: .seconds(3_600))
-        let cache = peer.cache(ShopRoutes.cacheName, key: Int.self, value: Product.self, options: options) { id in
-            try await store.product(id)
-        }
-        // View counters exist only in the cache. With this preset, it takes two crashes to lose an acknowledged increment.
-        let views = peer.cache("views", key: Int.self, value: Int.self, options: .cacheOnly())
-        let routes = ShopRoutes(store: store, peer: peer, products: cache, views: views)
-        let router = routes.router()
+        let router = makeRoutes(store: store, peer: peer).router()
         let coordination = Coordination(peer: peer)
         coordination.addRoutes(to: router)
         let server = Application(
@@ -56,44 +50,77 @@ struct ShopCommand: AsyncParsableCommand {
             configuration: .init(address: .hostname(settings.host, port: settings.port), serverName: "shop"),
             onServerRunning: { channel in
                 let port = channel.localAddress?.port ?? settings.port
-                guard let address = await peer.listeningAddress() else { return }
-                let admin = peer.adminAddress.map { " admin=\($0)" } ?? ""
-                StandardOutput.print("listening http=\(settings.host):\(port) peer=\(address)\(admin)")
+                await Self.printAddresses(httpAddress: "\(settings.host):\(port)", peer: peer)
             },
             logger: logger
         )
 
-        // Services stop in reverse order, so the peer is still running while the server answers its last requests.
-        //
+        do {
+            // Services stop in reverse order, so the peer is still running while the server answers its last requests.
+            try await runServices([peer, coordination, server], logger: logger)
+        } catch {
+            throw Self.explained(error, settings: settings)
+        }
+    }
+
+    /// Registers the shop's caches with the peer.
+    private func makeRoutes(store: ProductStore, peer: CachePeer) -> ShopRoutes {
+        // If the database is down, keep serving products for up to an hour after they expire.
+        let options = CacheOptions(ttl: .seconds(300), copies: 2, staleFor: .seconds(3_600))
+        let products = peer.cache(ShopRoutes.cacheName, key: Int.self, value: Product.self, options: options) { id in
+            try await store.product(id)
+        }
+        // View counters exist only in the cache. With this preset, it takes two crashes to lose an acknowledged increment.
+        let views = peer.cache("views", key: Int.self, value: Int.self, options: .cacheOnly())
+        return ShopRoutes(store: store, peer: peer, products: products, views: views)
+    }
+
+    private static func printAddresses(httpAddress: String, peer: CachePeer) async {
+        guard let peerAddress = await peer.listeningAddress() else { return }
+        var line = "listening http=\(httpAddress) peer=\(peerAddress)"
+        if let adminAddress = peer.adminAddress {
+            line += " admin=\(adminAddress)"
+        }
+        StandardOutput.print(line)
+    }
+
+    private func runServices(_ services: [any Service], logger: Logger) async throws {
         // When one service ends or fails, shut down the other services gracefully. The default is to cancel them, but a cancelled peer
         // cannot hand off its entries.
-        let services = [peer as any Service, coordination, server].map {
+        let serviceConfigurations = services.map { service in
             ServiceGroupConfiguration.ServiceConfiguration(
-                service: $0,
+                service: service,
                 successTerminationBehavior: .gracefullyShutdownGroup,
                 failureTerminationBehavior: .gracefullyShutdownGroup
             )
         }
-        var group = ServiceGroupConfiguration(
-            services: services,
+        var configuration = ServiceGroupConfiguration(
+            services: serviceConfigurations,
             gracefulShutdownSignals: [.sigterm, .sigint],
             logger: logger
         )
-        group.maximumGracefulShutdownDuration = .seconds(20)
-        do {
-            try await ServiceGroup(configuration: group).run()
-        } catch let error as PeerCacheError where error.code == .addressUnavailable {
-            throw StartupError(
-                description: "\(error)\nSet the cache peer's address with --host (SHOP_HOST) and --peer-port (SHOP_PEER_PORT)"
-                    + (settings.adminPort == nil ? "." : ", and the admin port with --admin-port (SHOP_ADMIN_PORT).")
-            )
-        } catch let error as IOError where [EADDRINUSE, EADDRNOTAVAIL, EACCES].contains(error.errnoCode) {
+        configuration.maximumGracefulShutdownDuration = Self.shutdownTimeout
+        try await ServiceGroup(configuration: configuration).run()
+    }
+
+    /// Turns a failure to listen into an error that names the options to change. Other errors are returned unchanged.
+    private static func explained(_ error: any Error, settings: ShopSettings) -> any Error {
+        switch error {
+        case let error as PeerCacheError where error.code == .addressUnavailable:
+            var remedy = "Set the cache peer's address with --host (SHOP_HOST) and --peer-port (SHOP_PEER_PORT)"
+            if settings.adminPort != nil {
+                remedy += ", and the admin port with --admin-port (SHOP_ADMIN_PORT)"
+            }
+            return StartupError(description: "\(error)\n\(remedy).")
+        case let error as IOError where [EADDRINUSE, EADDRNOTAVAIL, EACCES].contains(error.errnoCode):
             // The peer reports its bind errors as `PeerCacheError`, so this error comes from the HTTP server.
             let reason = String(cString: strerror(error.errnoCode))
-            throw StartupError(
+            return StartupError(
                 description: "The HTTP server cannot listen on \(settings.host):\(settings.port): \(reason). "
                     + "Set --port (SHOP_PORT) to a free port and --host (SHOP_HOST) to an address of this machine."
             )
+        default:
+            return error
         }
     }
 

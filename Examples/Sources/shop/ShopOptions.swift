@@ -53,42 +53,63 @@ struct ShopOptions: ParsableArguments {
     @Flag(help: "Stop when standard input closes, which happens when the parent process exits.")
     var exitWithParent = false
 
+    private static let ports = 0...65_535
+    /// The admin port that turns the admin page off, so that an option can override `SHOP_ADMIN_PORT`.
+    private static let noAdminPort = -1
+
     func resolved() throws -> ShopSettings {
-        let level = try setting(logLevel, "SHOP_LOG_LEVEL") ?? "info"
-        guard let logLevel = Logger.Level(rawValue: level) else {
-            throw ValidationError("'\(level)' is not a valid log level. Use trace, debug, info, notice, warning, error or critical.")
-        }
-        let secret = try setting(secret, "SHOP_SECRET")
-        let adminPort = try number(adminPort, "--admin-port", "SHOP_ADMIN_PORT", in: -1...65_535) ?? -1
+        let logLevel = try resolvedLogLevel()
+        let secret = try setting(secret, variable: "SHOP_SECRET")
+        let adminPort = try number(
+            adminPort,
+            flag: "--admin-port",
+            variable: "SHOP_ADMIN_PORT",
+            in: Self.noAdminPort...Self.ports.upperBound
+        )
         return ShopSettings(
-            host: try setting(host, "SHOP_HOST") ?? "127.0.0.1",
-            port: try number(port, "--port", "SHOP_PORT", in: 0...65_535) ?? 8080,
-            peerPort: try number(peerPort, "--peer-port", "SHOP_PEER_PORT", in: 0...65_535),
-            adminPort: adminPort < 0 ? nil : adminPort,
-            name: try setting(name, "SHOP_NAME"),
-            discovery: try discovery(),
-            database: try setting(database, "SHOP_DATABASE") ?? "shop.sqlite",
-            productCount: try number(products, "--products", "SHOP_PRODUCTS", in: 1...1_000_000) ?? 20_000,
-            cluster: try setting(cluster, "SHOP_CLUSTER"),
+            host: try setting(host, variable: "SHOP_HOST") ?? "127.0.0.1",
+            port: try number(port, flag: "--port", variable: "SHOP_PORT", in: Self.ports) ?? 8080,
+            peerPort: try number(peerPort, flag: "--peer-port", variable: "SHOP_PEER_PORT", in: Self.ports),
+            adminPort: adminPort == Self.noAdminPort ? nil : adminPort,
+            name: try setting(name, variable: "SHOP_NAME"),
+            discovery: try dnsDiscovery() ?? seedDiscovery(),
+            database: try setting(database, variable: "SHOP_DATABASE") ?? "shop.sqlite",
+            productCount: try number(products, flag: "--products", variable: "SHOP_PRODUCTS", in: 1...1_000_000) ?? 20_000,
+            cluster: try setting(cluster, variable: "SHOP_CLUSTER"),
             secret: secret == "" ? nil : secret,
-            memoryMegabytes: try number(memoryMB, "--memory-mb", "SHOP_MEMORY_MB", in: 2...1_048_576),
-            queryDelay: .milliseconds(try number(queryDelayMS, "--query-delay-ms", "SHOP_QUERY_DELAY_MS", in: 0...60_000) ?? 3),
+            memoryMegabytes: try number(memoryMB, flag: "--memory-mb", variable: "SHOP_MEMORY_MB", in: 2...1_048_576),
+            queryDelay: try resolvedQueryDelay(),
             logLevel: logLevel,
             exitWithParent: exitWithParent
         )
     }
 
-    private func discovery() throws -> CachePeerConfiguration.Discovery? {
-        let dns = try setting(dns, "SHOP_DNS") ?? ""
-        if let colon = dns.lastIndex(of: ":"), let port = Int(dns[dns.index(after: colon)...]) {
-            return .dns(String(dns[..<colon]), port: port)
+    private func resolvedLogLevel() throws -> Logger.Level {
+        let name = try setting(logLevel, variable: "SHOP_LOG_LEVEL") ?? "info"
+        guard let level = Logger.Level(rawValue: name) else {
+            throw ValidationError("'\(name)' is not a valid log level. Use trace, debug, info, notice, warning, error or critical.")
         }
-        guard dns.isEmpty else {
+        return level
+    }
+
+    private func resolvedQueryDelay() throws -> Duration {
+        let milliseconds = try number(queryDelayMS, flag: "--query-delay-ms", variable: "SHOP_QUERY_DELAY_MS", in: 0...60_000)
+        return .milliseconds(milliseconds ?? 3)
+    }
+
+    private func dnsDiscovery() throws -> CachePeerConfiguration.Discovery? {
+        guard let dns = try setting(dns, variable: "SHOP_DNS"), !dns.isEmpty else { return nil }
+        guard let colon = dns.lastIndex(of: ":"), let port = Int(dns[colon...].dropFirst()) else {
             throw ValidationError("--dns (SHOP_DNS) is '\(dns)'. Use a name and a port, such as shop-peers:7600.")
         }
-        let peers = try (setting(peers, "SHOP_PEERS") ?? "").split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
+        return .dns(String(dns[..<colon]), port: port)
+    }
+
+    private func seedDiscovery() throws -> CachePeerConfiguration.Discovery? {
+        let list = try setting(peers, variable: "SHOP_PEERS") ?? ""
+        let peers = list.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
         for peer in peers {
-            guard let colon = peer.lastIndex(of: ":"), let port = UInt16(peer[peer.index(after: colon)...]), port > 0 else {
+            guard let colon = peer.lastIndex(of: ":"), let port = UInt16(peer[colon...].dropFirst()), port > 0 else {
                 throw StartupError(
                     description: "--peers (SHOP_PEERS) contains '\(peer)'. Use a host and a port in 1...65535, such as 127.0.0.1:7600."
                 )
@@ -97,7 +118,8 @@ struct ShopOptions: ParsableArguments {
         return peers.isEmpty ? nil : .peers(peers)
     }
 
-    private func setting<Value: LosslessStringConvertible>(_ option: Value?, _ variable: String) throws -> Value? {
+    /// Returns the option's value if it was given, and otherwise the value of the environment variable.
+    private func setting<Value: LosslessStringConvertible>(_ option: Value?, variable: String) throws -> Value? {
         if let option {
             return option
         }
@@ -108,8 +130,8 @@ struct ShopOptions: ParsableArguments {
         return value
     }
 
-    private func number(_ option: Int?, _ flag: String, _ variable: String, in range: ClosedRange<Int>) throws -> Int? {
-        guard let value = try setting(option, variable) else { return nil }
+    private func number(_ option: Int?, flag: String, variable: String, in range: ClosedRange<Int>) throws -> Int? {
+        guard let value = try setting(option, variable: variable) else { return nil }
         guard range.contains(value) else {
             throw ValidationError("\(flag) (\(variable)) must be in \(range.lowerBound)...\(range.upperBound), not \(value).")
         }

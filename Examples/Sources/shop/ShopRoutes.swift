@@ -22,19 +22,24 @@ struct ShopRoutes: Sendable {
     func router() -> Router<ShopContext> {
         let router = Router(context: ShopContext.self)
         router.add(middleware: ErrorResponseMiddleware())
+
         router.get("/products/:id") { _, context in try await get(context) }
         router.get("/products") { request, _ in try await getMany(request) }
         router.put("/products/:id") { request, context in try await put(request, context) }
         router.delete("/products/:id") { _, context in try await delete(context) }
+
         router.get("/cache/:id") { _, context in try await explain(context) }
         router.post("/cache/:id/expire") { _, context in try await expire(context) }
-        router.get("/views/:id") { _, context in ShopViews(count: try await views.get(productID(context)) ?? 0) }
+
+        router.get("/views/:id") { _, context in try await viewCount(context) }
         router.post("/views/:id") { _, context in try await addView(context) }
         router.get("/views/:id/cache") { _, context in
-            try await views.explanation(of: productID(context), members: peer.snapshot().members)
+            try await views.explanation(of: context.productID(), members: peer.snapshot().members)
         }
+
         router.get("/database/:id") { _, context in try await stored(context) }
-        ProductPages(peer: peer, store: store, products: products).add(to: router) { try productID($0) }
+        ProductPages(peer: peer, store: store, products: products).addRoutes(to: router)
+
         router.get("/healthz") { _, _ in "alive\n" }
         router.get("/readyz") { _, _ in await ready() }
         router.get("/stats") { _, _ in peer.statistics(cache: Self.cacheName, store: store) }
@@ -43,9 +48,9 @@ struct ShopRoutes: Sendable {
     }
 
     private func get(_ context: ShopContext) async throws -> Product {
-        let id = try productID(context)
+        let id = try context.productID()
         guard let product = try await products.get(id) else {
-            throw HTTPError(.notFound, message: "There is no product \(id).")
+            throw HTTPError.noProduct(id)
         }
         return product
     }
@@ -55,7 +60,7 @@ struct ShopRoutes: Sendable {
         guard let text = request.uri.queryParameters["ids"], !text.isEmpty else {
             throw HTTPError(.badRequest, message: "Missing ids. Use /products?ids=1,2,3.")
         }
-        let ids = try text.split(separator: ",", omittingEmptySubsequences: false).map { try productID(String($0)) }
+        let ids = try text.split(separator: ",", omittingEmptySubsequences: false).map(Product.parseID)
         guard ids.count <= Self.idsPerRequestMax else {
             throw HTTPError(.badRequest, message: "Too many IDs (\(ids.count)). The limit is \(Self.idsPerRequestMax) per request.")
         }
@@ -69,29 +74,35 @@ struct ShopRoutes: Sendable {
     /// versions. Every instance would then serve the wrong version until the entry expires. `invalidate` is safe because it stores no
     /// value. It also prevents any load that started earlier from storing its result.
     private func put(_ request: Request, _ context: ShopContext) async throws -> EditedResponse<Product> {
-        let id = try productID(context)
-        let product = try await request.decode(as: ProductBody.self, context: context).product(id: id)
+        let id = try context.productID()
+        let body = try await request.decode(as: ProductBody.self, context: context)
+        let product = try body.product(id: id)
         let isNew = try await store.save(product)
         await products.invalidate(id)
         return EditedResponse(status: isNew ? .created : .ok, response: product)
     }
 
     private func delete(_ context: ShopContext) async throws -> HTTPResponse.Status {
-        let id = try productID(context)
+        let id = try context.productID()
         let existed = try await store.delete(id)
         // Invalidate even if the database had no such product, because it may still be cached.
         await products.invalidate(id)
         guard existed else {
-            throw HTTPError(.notFound, message: "There is no product \(id).")
+            throw HTTPError.noProduct(id)
         }
         return .noContent
+    }
+
+    private func viewCount(_ context: ShopContext) async throws -> ShopViews {
+        let count = try await views.get(context.productID())
+        return ShopViews(count: count ?? 0)
     }
 
     /// Counts a view. If that fails, the status tells the client whether it can safely retry. A 503 means that the view was not counted. A
     /// 504 means that the view may have been counted.
     private func addView(_ context: ShopContext) async throws -> ShopViews {
         do {
-            return try await views.update(productID(context)) { count in
+            return try await views.update(context.productID()) { count in
                 let next = (count ?? 0) + 1
                 count = next
                 return ShopViews(count: next)
@@ -104,21 +115,21 @@ struct ShopRoutes: Sendable {
     }
 
     private func stored(_ context: ShopContext) async throws -> Product {
-        let id = try productID(context)
+        let id = try context.productID()
         guard let product = try await store.product(id) else {
-            throw HTTPError(.notFound, message: "There is no product \(id).")
+            throw HTTPError.noProduct(id)
         }
         return product
     }
 
     /// Expires the cached product so that the next read loads it again. Use this to see what happens during a database outage.
     private func expire(_ context: ShopContext) async throws -> HTTPResponse.Status {
-        try await products.touch(productID(context), ttl: .zero)
+        try await products.touch(context.productID(), ttl: .zero)
         return .noContent
     }
 
     private func explain(_ context: ShopContext) async throws -> ShopExplanation {
-        try await products.explanation(of: productID(context), members: peer.snapshot().members)
+        try await products.explanation(of: context.productID(), members: peer.snapshot().members)
     }
 
     private func ready() async -> EditedResponse<String> {
@@ -132,25 +143,13 @@ struct ShopRoutes: Sendable {
     }
 
     private func queries(_ request: Request) throws -> ShopQueries {
-        let first = try productID(request.uri.queryParameters["first"].map(String.init) ?? "1")
-        let last = try productID(request.uri.queryParameters["last"].map(String.init) ?? "\(Product.idMax)")
+        let parameters = request.uri.queryParameters
+        let first = try parameters["first"].map(Product.parseID) ?? 1
+        let last = try parameters["last"].map(Product.parseID) ?? Product.idMax
         guard first <= last else {
             throw HTTPError(.badRequest, message: "first=\(first) is greater than last=\(last).")
         }
         return ShopQueries(byProduct: store.queryCounts(in: first...last))
     }
 
-    private func productID(_ context: ShopContext) throws -> Int {
-        try productID(context.parameters.require("id"))
-    }
-
-    private func productID(_ text: String) throws -> Int {
-        guard let id = Int(text), (1...Product.idMax).contains(id) else {
-            throw HTTPError(
-                .badRequest,
-                message: "'\(text.prefix(40))' is not a valid product ID. Use a number from 1 to \(Product.idMax)."
-            )
-        }
-        return id
-    }
 }

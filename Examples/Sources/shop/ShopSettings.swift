@@ -4,6 +4,8 @@ import PeerCache
 /// The validated settings of an instance, resolved from command-line options and environment variables. The optional ones override what
 /// the `PEERCACHE_` variables say.
 struct ShopSettings {
+    private static let defaultPeerPort = 7600
+
     var host: String
     var port: Int
     var peerPort: Int?
@@ -23,7 +25,7 @@ struct ShopSettings {
     func peerConfiguration(logger: Logger) throws -> CachePeerConfiguration {
         var configuration = try CachePeerConfiguration.fromEnvironment(cluster: cluster ?? "shop", logger: logger)
         if peerPort != nil || discovery != nil || secret != nil {
-            configuration.bind = .init(host: host, port: peerPort ?? 7600)
+            configuration.bind = .init(host: host, port: peerPort ?? Self.defaultPeerPort)
             configuration.discovery = discovery ?? .none
         }
         if let cluster {
