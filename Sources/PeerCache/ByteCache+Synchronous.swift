@@ -8,13 +8,13 @@ extension ByteCache {
     /// synchronously, in which case the caller must use ``get(_:)``.
     /// - Parameter body: Receives the value. The closure may run under the store's lock, so it must not use the cache.
     package func getNow(_ key: [UInt8], _ body: (UnsafeRawBufferPointer) -> Void) -> Bool? {
-        guard let untyped = synchronousCache(key), !untyped.updateQueue.blocksRead(of: key) else { return nil }
+        guard let untyped = synchronousCache(key), !untyped.owner.updateQueue.blocksRead(of: key) else { return nil }
         let start = ClusterClock.monotonicNanoseconds
-        let key = untyped.key(key)
+        let key = untyped.descriptor.key(key)
         let outcome = untyped.owner.read(key.hash, untyped.cluster.routing) {
             var isComplete = false
             let isCached = key.withView { key in
-                untyped.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
+                untyped.entries.visitStored(key, upTo: WireLimits.chunkBytes) { info, value in
                     isComplete = value.byteCount == info.valueBytes
                     if isComplete {
                         value.withUnsafeBytes { body($0) }
@@ -32,8 +32,8 @@ extension ByteCache {
         case .found(false), .needsLoad, .takingOver, .refused:
             return nil
         }
-        untyped.recordRead(key, isCached ? .own : .absent)
-        untyped.metrics.operations.record(.get, since: start)
+        untyped.statistics.recordRead(key, isCached ? .own : .absent)
+        untyped.statistics.metrics.operations.record(.get, since: start)
         return isCached
     }
 
@@ -41,8 +41,8 @@ extension ByteCache {
     package func setNow(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) -> Bool {
         guard let untyped = synchronousCache(writing: key), value.readableBytes <= untyped.cluster.valueBytesMax else { return false }
         let start = ClusterClock.monotonicNanoseconds
-        let key = untyped.key(key)
-        guard untyped.owner.otherReplicas(key.hash).isEmpty else { return false }
+        let key = untyped.descriptor.key(key)
+        guard untyped.replicaWriter.otherReplicas(key.hash).isEmpty else { return false }
         // Another peer may have just become a replica. `writeNow` still sends it the value, but we do not wait for an acknowledgement.
         switch untyped.owner.writeNow(KeyOwner.Write(content: .value(value, ttl: ttl ?? defaultTTL, isFill: false)), to: key).step {
         case .replicate, .superseded:
@@ -50,9 +50,9 @@ extension ByteCache {
         default:
             return false
         }
-        untyped.startRemovingDerivedValues(of: .keys([key.hash]))
-        untyped.counters.add(.sets)
-        untyped.metrics.operations.record(.set, since: start)
+        untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
+        untyped.statistics.counters.add(.sets)
+        untyped.statistics.metrics.operations.record(.set, since: start)
         return true
     }
 
@@ -62,14 +62,14 @@ extension ByteCache {
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
         guard let untyped = synchronousCache(writing: key) else { return nil }
         let start = ClusterClock.monotonicNanoseconds
-        let key = untyped.key(key)
+        let key = untyped.descriptor.key(key)
         let owner = untyped.owner
         // Limit the retries, because every attempt could conflict with another thread's write. Give up if the key has queued updates.
-        for _ in 0..<8 where untyped.updateQueue.isFree(key.bytes) {
-            let knownStamp = untyped.knownStamp(key)
+        for _ in 0..<8 where untyped.owner.updateQueue.isFree(key.bytes) {
+            let knownStamp = untyped.entries.knownStamp(key)
             // Give up if the key's slot is still being transferred to this peer, or if the key has other replicas.
-            guard untyped.replicator.isServing(key.hash), owner.otherReplicas(key.hash).isEmpty else { return nil }
-            let found = untyped.storedValue(key)
+            guard untyped.owner.replicator.isServing(key.hash), untyped.replicaWriter.otherReplicas(key.hash).isEmpty else { return nil }
+            let found = untyped.entries.storedValue(key)
             // Running `decide` on a large value would block the event loop.
             if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax {
                 return nil
@@ -92,13 +92,13 @@ extension ByteCache {
             let current = VersionedValue(found: found, latestKnownStamp: found?.stamp ?? knownStamp)
             switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
             case .replicate, .superseded:
-                untyped.startRemovingDerivedValues(of: .keys([key.hash]))
+                untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
                 if case .remove = change {
-                    untyped.counters.add(.removes)
+                    untyped.statistics.counters.add(.removes)
                 } else {
-                    untyped.counters.add(.sets)
+                    untyped.statistics.counters.add(.sets)
                 }
-                untyped.metrics.operations.record(.set, since: start)
+                untyped.statistics.metrics.operations.record(.set, since: start)
                 return result
             case .conflict:
                 continue
@@ -111,14 +111,15 @@ extension ByteCache {
 
     /// The cache can gain a dependent during the write, so the caller must still start removing derived values afterwards.
     private func synchronousCache(writing key: [UInt8]) -> UntypedCache? {
-        synchronousCache(key).flatMap { $0.backingStore == nil && !$0.dependencyNode.hasDependents ? $0 : nil }
+        synchronousCache(key).flatMap { $0.owner.backingStore == nil && !$0.inputs.dependencyNode.hasDependents ? $0 : nil }
     }
 
     /// Returns the cache, or nil if the operation cannot be synchronous. For example, strict and versioned caches always give nil.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
         let untyped = cache
-        guard untyped.failure == nil, untyped.votes == nil, !untyped.types.isVersioned, untyped.cluster.lifecycle.isRunning,
-            untyped.pendingRemovals.isIdle, key.count <= WireLimits.keyBytesMax
+        guard untyped.descriptor.failure == nil, untyped.votes == nil, !untyped.descriptor.types.isVersioned,
+            untyped.cluster.lifecycle.isRunning,
+            untyped.fences.pendingRemovals.isIdle, key.count <= WireLimits.keyBytesMax
         else { return nil }
         return untyped
     }

@@ -70,39 +70,40 @@ package struct ByteCache: Sendable {
     // MARK: Reading
 
     /// Whether the cache was registered with a loader in this process.
-    package var hasLoader: Bool { cache.loader != nil }
+    package var hasLoader: Bool { cache.descriptor.loader != nil }
 
     /// The number of reads in this process that returned a miss because the key's owner did not answer.
-    package var unansweredReads: Int { cache.unansweredReads.load(ordering: .relaxed) }
+    package var unansweredReads: Int { cache.statistics.unansweredReads.load(ordering: .relaxed) }
 
     /// Returns the value of a key, and loads it if the key's owner has a loader.
     package func get(_ key: [UInt8]) async throws -> Entry? {
         try await measured(.get) { untyped in
-            let deadline = try await untyped.prepare(key)
-            if untyped.updateQueue.hasLocks {
-                await untyped.updateQueue.waitToRead(key)
+            let deadline = try await untyped.preconditions.prepare(key)
+            if untyped.owner.updateQueue.hasLocks {
+                await untyped.owner.updateQueue.waitToRead(key)
             }
-            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await untyped.read(untyped.key(key)) }.map(Entry.init)
+            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await untyped.client.read(untyped.descriptor.key(key)) }
+                .map(Entry.init)
         }
     }
 
     /// Returns the values in the order of `keys`, with nil for a miss. Each owner is sent one request for every 1,024 of its keys.
     package func getMany(_ keys: [[UInt8]]) async throws -> [ByteBuffer?] {
         try await measured(.getMany) { untyped in
-            let deadline = untyped.readDeadline(keyCount: keys.count)
+            let deadline = untyped.client.readDeadline(keyCount: keys.count)
             for key in keys {
-                try await untyped.prepare(key)
+                try await untyped.preconditions.prepare(key)
             }
-            if untyped.updateQueue.hasLocks {
+            if untyped.owner.updateQueue.hasLocks {
                 for key in keys {
-                    await untyped.updateQueue.waitToRead(key)
+                    await untyped.owner.updateQueue.waitToRead(key)
                 }
             }
-            var list = KeyList(count: keys.count, untyped.secret)
+            var list = KeyList(count: keys.count, untyped.descriptor.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
             var values = [ByteBuffer?](repeating: nil, count: list.count)
             var unresolved: [Int] = []
-            let batchResults = try await Deadline.limit(to: deadline) { try await untyped.readMany(list) }
+            let batchResults = try await Deadline.limit(to: deadline) { try await untyped.client.readMany(list) }
             for (position, result) in batchResults.enumerated() {
                 switch result {
                 case .bytes(let bytes):
@@ -116,9 +117,11 @@ package struct ByteCache: Sendable {
                 }
             }
             if !unresolved.isEmpty {
-                let unresolvedKeys = unresolved.map { untyped.key(Array(list.bytes[list[$0]])) }
+                let unresolvedKeys = unresolved.map { untyped.descriptor.key(Array(list.bytes[list[$0]])) }
                 let results = try await Deadline.limit(to: deadline) {
-                    try await untyped.loadMany(count: unresolvedKeys.count) { try await untyped.read(unresolvedKeys[$0]) }
+                    try await ConcurrentLoads(of: untyped.descriptor).run(count: unresolvedKeys.count) {
+                        try await untyped.client.read(unresolvedKeys[$0])
+                    }
                 }
                 for (index, found) in results {
                     values[unresolved[index]] = found?.bytes
@@ -132,7 +135,7 @@ package struct ByteCache: Sendable {
     package func keys(from cursor: Int = 0) async throws -> (keys: [[UInt8]], next: Int?) {
         let untyped = cache
         do {
-            return try await Deadline.limit(to: untyped.prepare()) { try await untyped.keys(from: cursor) }
+            return try await Deadline.limit(to: untyped.preconditions.prepare()) { try await untyped.keyLister.keys(from: cursor) }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -140,7 +143,7 @@ package struct ByteCache: Sendable {
 
     /// Waits until this peer has started and the cache can be used.
     func prepare() async throws {
-        _ = try await PeerCacheError.converting { try await cache.prepare() }
+        _ = try await PeerCacheError.converting { try await cache.preconditions.prepare() }
     }
 
     // MARK: Writing
@@ -148,9 +151,9 @@ package struct ByteCache: Sendable {
     /// Stores a value. If `ttl` is nil, the handle's default applies.
     package func set(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty) async throws {
         try await measured(.set) { untyped in
-            let deadline = try await untyped.prepare(key)
+            let deadline = try await untyped.preconditions.prepare(key)
             _ = try await Deadline.limit(to: deadline) {
-                try await untyped.set(value, ttl: ttl ?? defaultTTL, tags: tags, under: untyped.key(key))
+                try await untyped.client.set(value, ttl: ttl ?? defaultTTL, tags: tags, under: untyped.descriptor.key(key))
             }
         }
     }
@@ -160,12 +163,12 @@ package struct ByteCache: Sendable {
         try await measured(.set) { untyped in
             let start = ClusterClock.monotonicNanoseconds
             var seen: Set<[UInt8]> = []
-            var pairs: [UntypedCache.Pair] = []
+            var pairs: [BatchWriter.Pair] = []
             for (key, value) in values.reversed() where seen.insert(key).inserted {
-                try await untyped.prepare(key)
-                pairs.append(UntypedCache.Pair(key: untyped.key(key), value: value))
+                try await untyped.preconditions.prepare(key)
+                pairs.append(BatchWriter.Pair(key: untyped.descriptor.key(key), value: value))
             }
-            try await untyped.writeMany(pairs, ttl: ttl ?? defaultTTL, since: start)
+            try await untyped.batchWriter.writeMany(pairs, ttl: ttl ?? defaultTTL, since: start)
         }
     }
 
@@ -176,10 +179,12 @@ package struct ByteCache: Sendable {
             return try await measured(.set) { untyped in
                 let start = ClusterClock.monotonicNanoseconds
                 for (key, _) in values {
-                    try await untyped.prepare(key)
+                    try await untyped.preconditions.prepare(key)
                 }
-                let pairs = values.map { UntypedCache.Pair(key: untyped.key($0.key), value: $0.value) }
-                return await untyped.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start).map { $0.map(PeerCacheError.converting) }
+                let pairs = values.map { BatchWriter.Pair(key: untyped.descriptor.key($0.key), value: $0.value) }
+                return await untyped.batchWriter.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start).map {
+                    $0.map(PeerCacheError.converting)
+                }
             }
         } catch {
             return values.map { _ in error }
@@ -192,7 +197,7 @@ package struct ByteCache: Sendable {
         let untyped = cache
         try rejectIfVersioned(of: untyped)
         return try await PeerCacheError.converting {
-            try await untyped.change(key) { found in
+            try await untyped.client.change(key) { found in
                 let (change, result) = try decide(found.map(Entry.init))
                 return (change.resolved(exists: found != nil, defaultTTL: defaultTTL), result)
             }
@@ -201,7 +206,9 @@ package struct ByteCache: Sendable {
 
     package func remove(_ key: [UInt8]) async throws {
         try await measured(.remove) { untyped in
-            _ = try await Deadline.limit(to: untyped.prepare(key)) { try await untyped.remove(untyped.key(key)) }
+            _ = try await Deadline.limit(to: untyped.preconditions.prepare(key)) {
+                try await untyped.client.remove(untyped.descriptor.key(key))
+            }
         }
     }
 
@@ -209,8 +216,8 @@ package struct ByteCache: Sendable {
     package func removeAll() async throws {
         let untyped = cache
         do {
-            let callDeadline = try await untyped.prepare()
-            try await untyped.removeAll(until: min(callDeadline, untyped.cluster.removalDeadline))
+            let callDeadline = try await untyped.preconditions.prepare()
+            try await untyped.invalidator.removeAll(until: min(callDeadline, untyped.cluster.removalDeadline))
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -219,7 +226,7 @@ package struct ByteCache: Sendable {
     private func measured<R>(_ operation: CacheMetrics.Operation, _ body: (UntypedCache) async throws -> R) async throws -> R {
         let untyped = cache
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(operation, since: start) }
+        defer { untyped.statistics.metrics.operations.record(operation, since: start) }
         do {
             try rejectIfVersioned(of: untyped)
             return try await body(untyped)
@@ -229,7 +236,7 @@ package struct ByteCache: Sendable {
     }
 
     func rejectIfVersioned(of untyped: UntypedCache) throws {
-        guard untyped.types.isVersioned else { return }
+        guard untyped.descriptor.types.isVersioned else { return }
         throw PeerCacheError(.incompatibleCache, "Cache \"\(untyped.name)\" uses source versions, so it cannot be accessed as plain bytes.")
     }
 }

@@ -10,7 +10,7 @@ extension Cache {
         do {
             return try codec.decode(bytes)
         } catch {
-            untyped.recordDecodeFailure(error)
+            untyped.statistics.recordDecodeFailure(error)
             return nil
         }
     }
@@ -19,7 +19,7 @@ extension Cache {
     func decodeWithoutReload(_ found: FoundValue?, of key: HashedKey) -> Value? {
         guard let found else { return nil }
         guard let value = decode(found.bytes) else {
-            untyped.recordUndecodableMiss(key)
+            untyped.client.recordUndecodableMiss(key)
             return nil
         }
         return value
@@ -43,22 +43,24 @@ extension Cache {
 
     /// - Parameter decoded: Returns the decoded value. It is called only if the near cache stores decoded values.
     func insertIntoNearCache(_ found: FoundValue, _ key: HashedKey, token: NearStore.Token, isWrite: Bool, decoded: () -> Value?) {
-        guard found.ttlMilliseconds != 0, !untyped.hasPendingInvalidation(of: key, tags: found.tags) else { return }
+        guard found.ttlMilliseconds != 0, !untyped.fences.hasPendingInvalidation(of: key, tags: found.tags) else { return }
         var tags: NearTags?
         if !found.tags.isEmpty {
-            guard let current = NearTags(found.tags, in: untyped.index, stamp: found.stamp, log: untyped.store.tagLog) else { return }
+            guard let current = NearTags(found.tags, in: untyped.index, stamp: found.stamp, log: untyped.entries.store.tagLog) else {
+                return
+            }
             tags = current
         }
         let object: AnyObject
         var byteCount = found.bytes.readableBytes
-        if untyped.copiesObjects {
+        if untyped.descriptor.copiesObjects {
             object = NearBox<ByteBuffer>(found.bytes, tags: tags)
         } else {
             guard let value = decoded() else { return }
             object = NearBox<Value>(value, tags: tags)
-            byteCount = untyped.decodedSize.charge(for: value, encodedBytes: codec.uncompressedByteCount(of: found.bytes))
+            byteCount = untyped.nearCache.decodedSize.charge(for: value, encodedBytes: codec.uncompressedByteCount(of: found.bytes))
         }
-        untyped.keepNear(
+        untyped.nearCache.keepNear(
             object,
             for: key,
             bytes: byteCount + found.tags.bytes.count,

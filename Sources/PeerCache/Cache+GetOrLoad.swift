@@ -38,7 +38,7 @@ extension Cache {
     @usableFromInline
     func findOrLoad(_ bytes: [UInt8], oldIsFallback: Bool = false, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
             return try await find(bytes, oldIsFallback, load)
         } catch {
@@ -47,31 +47,31 @@ extension Cache {
     }
 
     private func find(_ bytes: [UInt8], _ oldIsFallback: Bool, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
-        try await untyped.prepare(bytes)
-        let key = untyped.key(bytes)
-        let token = untyped.nearToken(key.hash)
+        try await untyped.preconditions.prepare(bytes)
+        let key = untyped.descriptor.key(bytes)
+        let token = untyped.nearCache.nearToken(key.hash)
         // The recorder of an enclosing load, for which this key is an input.
-        let reader = untyped.beginRecordedRead()
+        let reader = untyped.inputs.beginRecordedRead()
         var lease = LoadLease(grantor: .ungranted)
         var undecodable: Stamp?
         search: for attempt in 0..<2 {
-            switch try await untyped.readOrLease(key, replacing: undecodable) {
+            switch try await untyped.client.readOrLease(key, replacing: undecodable) {
             case .lease(let granted):
                 lease = granted
                 break search
             case .found(nil):
-                reader?.endRead(of: key.hash, in: untyped, nil)
+                reader?.endRead(of: key.hash, in: untyped.inputs, nil)
                 return nil
             case .found(let stored?):
                 var found = stored
                 if let renewal = reader?.renewal {
-                    found = await untyped.renewedInput(stored, of: key, renewal: renewal) { old in
+                    found = await untyped.inputRenewer.renewedInput(stored, of: key, renewal: renewal) { old in
                         let built = try await runClosure(load, for: key, replacing: old, oldIsFallback: oldIsFallback, renewal: renewal)
                         return built.outcome
                     }
                 }
                 if let value = value(of: found, key, token: token) {
-                    reader?.endRead(of: key.hash, in: untyped, found)
+                    reader?.endRead(of: key.hash, in: untyped.inputs, found)
                     return value
                 }
                 undecodable = found.stamp
@@ -89,15 +89,17 @@ extension Cache {
             let renewal = lease.old == nil ? nil : reader?.renewal
             built = try await runClosure(load, for: key, replacing: lease.old, oldIsFallback: oldIsFallback, renewal: renewal)
         } catch {
-            if let stale = await untyped.end(lease, of: key, LoadLease.Outcome(error)), let value = value(of: stale, key, token: nil) {
-                reader?.endRead(of: key.hash, in: untyped, stale)
+            if let stale = await untyped.leaseHolder.end(lease, of: key, LoadLease.Outcome(error)),
+                let value = value(of: stale, key, token: nil)
+            {
+                reader?.endRead(of: key.hash, in: untyped.inputs, stale)
                 return value
             }
             throw error
         }
-        _ = await untyped.end(lease, of: key, built.outcome)
+        _ = await untyped.leaseHolder.end(lease, of: key, built.outcome)
         let result = built.encoded
-        reader?.record(key.hash, in: untyped, loaded: result)
+        reader?.record(key.hash, in: untyped.inputs, loaded: result)
         reader?.endRead()
         guard let encoded = result.value?.bytes else { return nil }
         // The original is returned only if the codec cannot decode its own output.
@@ -112,14 +114,14 @@ extension Cache {
         oldIsFallback: Bool,
         renewal: InputRenewal?
     ) async throws -> ClosureResult<Value> {
-        let inputs = untyped.makeInputRecorder(expectsReads: !oldIsFallback, renewal: renewal)
+        let inputs = untyped.inputs.makeInputRecorder(expectsReads: !oldIsFallback, renewal: renewal)
         let old = oldIsFallback || stored?.isReusable == true ? stored : nil
         let previous = old.flatMap { PreviousValue($0, codec) }
-        let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, cache: untyped)
+        let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, tracker: untyped.inputs)
         let loaded: Loaded<Value> = try await context.run { try await load(previous?.value) }
-        var result = try ErasedLoader.Result(loaded, codec, untyped.tagNames, replacing: previous)
-        inputs?.apply(to: &result, of: key, in: untyped, old: old)
-        untyped.resolveTTL(of: &result, key)
+        var result = try ErasedLoader.Result(loaded, codec, untyped.descriptor.tagNames, replacing: previous)
+        inputs?.apply(to: &result, of: key, in: untyped.inputs, old: old)
+        untyped.sourceLoader.resolveTTL(of: &result, key)
         return ClosureResult(original: loaded.value, encoded: result)
     }
 }

@@ -18,7 +18,7 @@ extension Cache {
     /// the queue of retries outgrows `memory / 16` bytes, this peer empties the affected caches on all peers instead.
     public func invalidate(_ key: Key) async {
         let bytes = key.keyBytes
-        try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(bytes) }
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(bytes) }
     }
 
     /// Invalidates several keys, 64 at a time. See ``invalidate(_:)-(Key)``.
@@ -26,8 +26,10 @@ extension Cache {
         let deadline = untyped.cluster.removalDeadline
         let keys = keys.map(\.keyBytes)
         // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
-        try? await untyped.invalidateWithLinkedCaches { cache in
-            _ = try await cache.loadMany(count: keys.count) { await cache.invalidate(keys[$0], until: deadline) }
+        try? await untyped.invalidator.withLinkedCaches { invalidator in
+            _ = try await ConcurrentLoads(of: invalidator.cache).run(count: keys.count) {
+                await invalidator.invalidate(keys[$0], until: deadline)
+            }
         }
     }
 
@@ -44,7 +46,7 @@ extension Cache {
     /// also removes values that were written after this call.
     public func invalidateAll() async {
         let deadline = untyped.cluster.removalDeadline
-        try? await untyped.invalidateWithLinkedCaches { await $0.invalidateAll(until: deadline) }
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidateAll(until: deadline) }
     }
 
     /// Removes the values that have a tag, like ``removeAll(tagged:)``, but never throws. If a member does not acknowledge the removal,
@@ -58,6 +60,6 @@ extension Cache {
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
         let deadline = untyped.cluster.removalDeadline
         let names = Array(tags)
-        try? await untyped.invalidateWithLinkedCaches { await $0.invalidate(tags: names.map($0.tagNames.hash), until: deadline) }
+        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(tags: names.map($0.cache.tagNames.hash), until: deadline) }
     }
 }

@@ -27,7 +27,7 @@ extension Cache {
     ///   `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {
-            let batch = try await Deadline.limit(to: untyped.prepare()) { try await untyped.keys(from: cursor) }
+            let batch = try await Deadline.limit(to: untyped.preconditions.prepare()) { try await untyped.keyLister.keys(from: cursor) }
             return (batch.keys.compactMap { $0.withUnsafeBytes { Key(keyBytes: $0) } }, batch.next)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)

@@ -82,7 +82,7 @@ extension Cache {
 
     @usableFromInline
     func keyList(count: Int) -> KeyList {
-        KeyList(count: count, untyped.secret)
+        KeyList(count: count, untyped.descriptor.secret)
     }
 
     @usableFromInline
@@ -91,16 +91,16 @@ extension Cache {
     /// Records the duration of a `getMany` that the near cache could not serve completely.
     @usableFromInline
     func recordGetManyDuration(since start: Int64) {
-        untyped.metrics.operations.record(.getMany, since: start)
+        untyped.statistics.metrics.operations.record(.getMany, since: start)
     }
 
     /// Reads the keys in bulk. Returns the call's deadline and one result per key.
     @usableFromInline
     func findMany(_ keys: KeyList) async throws -> (results: [BatchResult], deadline: Int64) {
         do {
-            let deadline = untyped.readDeadline(keyCount: keys.count)
-            try await untyped.prepare()
-            return (try await Deadline.limit(to: deadline) { try await untyped.readMany(keys) }, deadline)
+            let deadline = untyped.client.readDeadline(keyCount: keys.count)
+            try await untyped.preconditions.prepare()
+            return (try await Deadline.limit(to: deadline) { try await untyped.client.readMany(keys) }, deadline)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -115,7 +115,9 @@ extension Cache {
     func findIndividually(_ keys: [Key], until deadline: Int64) async throws -> [(Key, Value)] {
         do {
             let values = try await Deadline.limit(to: deadline) {
-                try await untyped.loadMany(count: keys.count) { index in try await findWithoutMetrics(keys[index].keyBytes) }
+                try await ConcurrentLoads(of: untyped.descriptor).run(count: keys.count) { index in
+                    try await findWithoutMetrics(keys[index].keyBytes)
+                }
             }
             return values.compactMap { index, value in value.map { (keys[index], $0) } }
         } catch {
@@ -140,10 +142,10 @@ extension Cache {
 
     @usableFromInline
     func ambiguousKeyError(_ key: Key) -> any Error {
-        untyped.recordFailure(
+        untyped.statistics.recordFailure(
             PeerCacheError(
                 .ambiguousKeys,
-                "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: untyped.keysAreSecret)) was requested in two Unicode forms. "
+                "Cache \"\(name)\": \(KeyText(key.keyBytes, isSecret: untyped.descriptor.keysAreSecret)) was requested in two Unicode forms. "
                     + "They are different keys, although Swift treats them as equal. Normalise keys from external input."
             )
         )
@@ -155,15 +157,20 @@ extension Cache {
     /// - Throws: The first error (see ``set(_:_:ttl:)``). The other values may have been stored.
     public func setMany(_ values: [Key: Value], ttl: Duration? = nil) async throws {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
-            var pairs: [UntypedCache.Pair] = []
+            var pairs: [BatchWriter.Pair] = []
             for (key, value) in values {
                 let bytes = try await prepare(key)
                 let encoded = try encode(value)
-                pairs.append(UntypedCache.Pair(key: untyped.key(bytes), value: encoded))
+                pairs.append(BatchWriter.Pair(key: untyped.descriptor.key(bytes), value: encoded))
             }
-            try await untyped.writeMany(pairs, ttl: ttl ?? untyped.options.ttl, jitter: ttl == nil ? untyped.jitter : .none, since: start)
+            try await untyped.batchWriter.writeMany(
+                pairs,
+                ttl: ttl ?? untyped.descriptor.options.ttl,
+                jitter: ttl == nil ? untyped.descriptor.jitter : .none,
+                since: start
+            )
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -172,14 +179,14 @@ extension Cache {
     /// Removes several keys like ``remove(_:)``. It batches requests and reports errors like ``setMany(_:ttl:)``.
     public func removeMany(_ keys: some Sequence<Key>) async throws {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.remove, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(nil)
-            var pairs: [UntypedCache.Pair] = []
+            var pairs: [BatchWriter.Pair] = []
             for key in keys {
-                pairs.append(UntypedCache.Pair(key: untyped.key(try await prepare(key)), value: nil))
+                pairs.append(BatchWriter.Pair(key: untyped.descriptor.key(try await prepare(key)), value: nil))
             }
-            try await untyped.writeMany(pairs, ttl: nil, since: start)
+            try await untyped.batchWriter.writeMany(pairs, ttl: nil, since: start)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

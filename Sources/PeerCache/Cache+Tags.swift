@@ -14,9 +14,9 @@ extension Cache {
     ///   `.incompatibleCache` if there are more than seven tags and a member runs a PeerCache version that cannot store that many.
     public func set(_ key: Key, _ value: Value, ttl: Duration? = nil, tags: [String]) async throws {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
-            try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.tagsToWrite(tags))
+            try await write(key.keyBytes, value, ttl: ttl, tags: try untyped.descriptor.tagsToWrite(tags))
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -41,8 +41,10 @@ extension Cache {
         let deadline = untyped.cluster.removalDeadline
         let names = Array(tags)
         do {
-            try await untyped.prepare()
-            try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(tagged: names.map($0.tagNames.hash), until: deadline) }
+            try await untyped.preconditions.prepare()
+            try await untyped.invalidator.withLinkedCaches {
+                try await $0.removeAll(tagged: names.map($0.cache.tagNames.hash), until: deadline)
+            }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

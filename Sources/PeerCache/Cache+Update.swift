@@ -28,18 +28,18 @@ extension Cache {
     ///   Throws `.overloaded` if conflicts persist for the whole request timeout. Throws `.incompatibleCache` if the owner runs a PeerCache
     ///   version without `update`.
     public func update<Result>(_ key: Key, ttl: Duration? = nil, _ change: (inout Value?) throws -> Result) async throws -> Result {
-        let hashedKey = untyped.key(key.keyBytes)
+        let hashedKey = untyped.descriptor.key(key.keyBytes)
         return try await self.change(hashedKey.bytes) { found in
             var value = decodeWithoutReload(found, of: hashedKey)
             // The closure sees nil for an undecodable value. Leaving that nil in place must not remove a value that cannot be reloaded.
-            let isRemovable = value != nil || (found != nil && untyped.loader != nil)
+            let isRemovable = value != nil || (found != nil && untyped.descriptor.loader != nil)
             let result = try change(&value)
             guard let value else {
                 return (isRemovable ? .write(.tombstone()) : .keep, result)
             }
             let encoded = try encode(value)
             guard let found, ttl == nil else {
-                let newTTL = untyped.ttl(ttl, hashedKey.hash)
+                let newTTL = untyped.entries.ttl(ttl, hashedKey.hash)
                 return (.write(.value(encoded, ttl: newTTL, isFill: false), preserving: found == nil ? [] : .tags), result)
             }
             return (
@@ -60,8 +60,8 @@ extension Cache {
     /// - Throws: The errors of ``update(_:ttl:_:)``.
     @discardableResult
     public func touch(_ key: Key, ttl: Duration? = nil) async throws -> Value? {
-        let newTTL = ttl ?? untyped.options.ttl
-        let hashedKey = untyped.key(key.keyBytes)
+        let newTTL = ttl ?? untyped.descriptor.options.ttl
+        let hashedKey = untyped.descriptor.key(key.keyBytes)
         return try await change(hashedKey.bytes) { found in
             guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
                 return (.keep, nil)
@@ -78,6 +78,6 @@ extension Cache {
     }
 
     private func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
-        try await PeerCacheError.converting { try await untyped.change(key, decide) }
+        try await PeerCacheError.converting { try await untyped.client.change(key, decide) }
     }
 }

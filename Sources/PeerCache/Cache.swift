@@ -92,7 +92,7 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     @usableFromInline
     func set(bytes: [UInt8], _ value: Value, ttl: Duration?) async throws {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.set, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.set, since: start) }
         do {
             try await write(bytes, value, ttl: ttl)
         } catch {
@@ -102,12 +102,12 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     @inline(__always)
     func write(_ bytes: [UInt8], _ value: Value, ttl: Duration?, tags: ValueTags = .empty) async throws {
-        let deadline = try await untyped.prepare(bytes)
+        let deadline = try await untyped.preconditions.prepare(bytes)
         let encoded = try encode(value)
-        let key = untyped.key(bytes)
-        let token = untyped.nearToken(key.hash)
-        let ttl = untyped.ttl(ttl, key.hash)
-        let written = try await Deadline.limit(to: deadline) { try await untyped.set(encoded, ttl: ttl, tags: tags, under: key) }
+        let key = untyped.descriptor.key(bytes)
+        let token = untyped.nearCache.nearToken(key.hash)
+        let ttl = untyped.entries.ttl(ttl, key.hash)
+        let written = try await Deadline.limit(to: deadline) { try await untyped.client.set(encoded, ttl: ttl, tags: tags, under: key) }
         guard written.isCacheable, let token else { return }
         let remaining = untyped.cluster.millisecondsLeft(of: ttl, since: written.stamp)
         let stored = FoundValue(bytes: encoded.compacted(), stamp: written.stamp, ttlMilliseconds: remaining, source: .own, tags: tags)
@@ -146,19 +146,19 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
 
     private func remove(_ key: Key, version: UInt64?) async throws {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.remove, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.remove, since: start) }
         do {
             try checkVersion(version)
             let bytes = key.keyBytes
-            let deadline = try await untyped.prepare(bytes)
-            _ = try await Deadline.limit(to: deadline) { try await untyped.remove(untyped.key(bytes), version: version) }
+            let deadline = try await untyped.preconditions.prepare(bytes)
+            _ = try await Deadline.limit(to: deadline) { try await untyped.client.remove(untyped.descriptor.key(bytes), version: version) }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 
     func checkVersion(_ version: UInt64?) throws {
-        guard untyped.types.isVersioned == (version != nil) else {
+        guard untyped.descriptor.types.isVersioned == (version != nil) else {
             throw PeerCacheError(
                 .invalidConfiguration,
                 version == nil
@@ -175,8 +175,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func removeAll() async throws {
         let deadline = untyped.cluster.removalDeadline
         do {
-            try await untyped.prepare()
-            try await untyped.invalidateWithLinkedCaches { try await $0.removeAll(until: deadline) }
+            try await untyped.preconditions.prepare()
+            try await untyped.invalidator.withLinkedCaches { try await $0.removeAll(until: deadline) }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -191,8 +191,8 @@ public struct Cache<Key: CacheKey, Value: Sendable>: Sendable {
     public func explain(_ key: Key) async throws -> KeyExplanation {
         do {
             let bytes = key.keyBytes
-            let deadline = try await untyped.prepare(bytes)
-            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: untyped.key(bytes), in: untyped) }
+            let deadline = try await untyped.preconditions.prepare(bytes)
+            return try await Deadline.limit(to: deadline) { try await KeyExplanation(of: untyped.descriptor.key(bytes), in: untyped) }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
@@ -238,17 +238,17 @@ extension Cache {
 
     @usableFromInline
     func peekLocalStore(_ key: Key) -> Value? {
-        guard untyped.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
-        let key = untyped.key(key.keyBytes)
+        guard untyped.descriptor.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
+        let key = untyped.descriptor.key(key.keyBytes)
         let isUsable =
-            (LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash)) && untyped.keyHolder.isLocalReplicaUsable(key.hash)
-        let found = isUsable && !untyped.pendingRemovals.covers(key, of: untyped) ? untyped.storedValue(key) : nil
-        untyped.warnIfUnlistedInput()
-        if let recorder = untyped.activeRecorder {
-            recorder.record(key.hash, in: untyped, found)
-            recorder.limitToLocalAbsence(of: key, in: untyped)
+            (LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash)) && untyped.resolver.isLocalReplicaUsable(key.hash)
+        let found = isUsable && !untyped.fences.pendingRemovals.covers(key, of: untyped.descriptor) ? untyped.entries.storedValue(key) : nil
+        untyped.inputs.warnIfUnlistedInput()
+        if let recorder = untyped.inputs.activeRecorder {
+            recorder.record(key.hash, in: untyped.inputs, found)
+            recorder.limitToLocalAbsence(of: key, in: untyped.inputs)
         }
-        guard let found, !untyped.isInvalidated(found, of: key, by: untyped.invalidationFence(for: key)) else { return nil }
+        guard let found, !untyped.fences.isInvalidated(found, of: key, by: untyped.fences.invalidationFence(for: key)) else { return nil }
         return decodeWithoutReload(found, of: key)
     }
 
@@ -261,7 +261,7 @@ extension Cache {
     @usableFromInline
     func find(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
             return try await findWithoutMetrics(bytes)
         } catch {
@@ -272,11 +272,11 @@ extension Cache {
     @usableFromInline
     func findIfPresent(_ bytes: [UInt8]) async throws -> Value? {
         let start = ClusterClock.monotonicNanoseconds
-        defer { untyped.metrics.operations.record(.get, since: start) }
+        defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
-            let deadline = try await untyped.prepare(bytes)
-            let key = untyped.key(bytes)
-            let found = try await Deadline.limit(to: deadline) { try await untyped.readStored(key) }
+            let deadline = try await untyped.preconditions.prepare(bytes)
+            let key = untyped.descriptor.key(bytes)
+            let found = try await Deadline.limit(to: deadline) { try await untyped.client.readStored(key) }
             return decodeWithoutReload(found, of: key)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
@@ -286,17 +286,22 @@ extension Cache {
     /// Implements ``find(_:)`` without recording its duration, so that `getMany` can also use it.
     @inline(__always)
     func findWithoutMetrics(_ bytes: [UInt8]) async throws -> Value? {
-        let callDeadline = try await untyped.prepare(bytes)
-        let key = untyped.key(bytes)
-        let token = untyped.nearToken(key.hash)
-        guard let found = try await Deadline.limit(to: untyped.loader == nil ? callDeadline : .max, { try await untyped.read(key) }) else {
+        let callDeadline = try await untyped.preconditions.prepare(bytes)
+        let key = untyped.descriptor.key(bytes)
+        let token = untyped.nearCache.nearToken(key.hash)
+        guard
+            let found = try await Deadline.limit(
+                to: untyped.descriptor.loader == nil ? callDeadline : .max,
+                { try await untyped.client.read(key) }
+            )
+        else {
             return nil
         }
         if let value = value(of: found, key, token: token) {
             return value
         }
-        guard untyped.loader != nil else {
-            untyped.recordUndecodableMiss(key)
+        guard untyped.descriptor.loader != nil else {
+            untyped.client.recordUndecodableMiss(key)
             return nil
         }
         return try await reload(key, replacing: found, token: token)
@@ -305,19 +310,19 @@ extension Cache {
     /// Loads a key whose cached value cannot be decoded.
     private func reload(_ key: HashedKey, replacing undecodable: FoundValue, token: NearStore.Token?) async throws -> Value? {
         if undecodable.isReplaceable {
-            guard let reloaded = try await untyped.read(key, replacing: undecodable.stamp) else { return nil }
+            guard let reloaded = try await untyped.client.read(key, replacing: undecodable.stamp) else { return nil }
             if let value = value(of: reloaded, key, token: token) {
                 return value
             }
         }
         // The owner has no value that this process can decode, for example because it runs another release. Run the loader locally.
-        guard case .found(let loaded?) = try await untyped.loadLocally(key) else { return nil }
+        guard case .found(let loaded?) = try await untyped.fallbackLoader.loadLocally(key) else { return nil }
         return value(of: loaded, key, token: token)
     }
 
     func prepare(_ key: Key) async throws -> [UInt8] {
         let bytes = key.keyBytes
-        try await untyped.prepare(bytes)
+        try await untyped.preconditions.prepare(bytes)
         return bytes
     }
 }

@@ -319,7 +319,7 @@ extension CachePeer {
 
     /// The number of this peer's values in caches with `copies: 1`. In all other caches, the values have replicas on other peers.
     private var unreplicatedValueCount: Int {
-        engine.caches.all.filter { $0.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
+        engine.caches.all.filter { $0.descriptor.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
     }
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.

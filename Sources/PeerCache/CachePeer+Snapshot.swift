@@ -255,7 +255,7 @@ extension CachePeer {
         case .foreign(let address, let reason):
             reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
         }
-        let needed = engine.caches.all.compactMap { $0.quorumSizes?.votersMin }.max() ?? 0
+        let needed = engine.caches.all.compactMap { $0.descriptor.quorumSizes?.votersMin }.max() ?? 0
         let placed = routing.placement.members.count
         if placed > 0, placed < needed {
             reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")
@@ -286,8 +286,8 @@ extension PeerSnapshot.Region {
 
 extension PeerSnapshot.Cache {
     init(_ cache: UntypedCache) {
-        let counters = cache.counters
-        let usage = cache.store.usage(of: cache.index)
+        let counters = cache.statistics.counters
+        let usage = cache.entries.store.usage(of: cache.index)
         self.init(
             nearHits: counters.value(.nearHits),
             nearSamples: counters.value(.nearSamples),

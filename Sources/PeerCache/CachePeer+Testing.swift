@@ -21,7 +21,7 @@ extension CachePeer {
         cluster.lifecycle.enter(.alone(isRun: false))
         // A test may release the peer and keep only a cache handle. Keep the engine running until the peer and all handles are gone.
         cluster.tasks.start { [engine, weak usage] in
-            var isInUse: Bool { usage != nil || !engine.caches.inUse.isEmpty }
+            var isInUse: Bool { usage != nil || !engine.caches.queuesInUse.isEmpty }
             for plugin in engine.plugins.all {
                 await plugin.start()
             }

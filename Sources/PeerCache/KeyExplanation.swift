@@ -57,9 +57,9 @@ extension KeyExplanation {
         let routing = cluster.routing
         let deadline = cluster.makeDeadline()
         let owner = routing.owner(key.hash)
-        let replicaIDs = routing.replicas(key.hash, copies: cache.options.copies)
+        let replicaIDs = routing.replicas(key.hash, copies: cache.descriptor.options.copies)
         let hasNearCopy = key.withView {
-            cache.near.contains(
+            cache.nearCache.near.contains(
                 hash: key.hash,
                 cache: cache.index.value,
                 key: $0.bytes,
@@ -74,13 +74,13 @@ extension KeyExplanation {
             replicas: replicaIDs.map(\.description),
             isHeld: false,
             hasNearCopy: hasNearCopy,
-            lastRead: cache.history.last(key.hash).map(ReadSource.init)
+            lastRead: cache.statistics.history.last(key.hash).map(ReadSource.init)
         )
         for replica in replicaIDs where answeredBy == nil {
             let response =
                 replica == routing.me
-                ? .inspected(cache.inspect(key))
-                : await cluster.call(replica, cache.message(.inspect, key: key.bytes), timeout: RequestTimeout(deadline))
+                ? .inspected(cache.statistics.inspect(key))
+                : await cluster.call(replica, cache.descriptor.message(.inspect, key: key.bytes), timeout: RequestTimeout(deadline))
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true

@@ -81,7 +81,7 @@ extension MissReason {
 extension Cache {
     /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or is no longer remembered.
     package func lastMiss(_ key: Key) -> MissReason? {
-        untyped.history.lastMiss(untyped.hash(key.keyBytes)).map(MissReason.init)
+        untyped.statistics.history.lastMiss(untyped.descriptor.hash(key.keyBytes)).map(MissReason.init)
     }
 }
 

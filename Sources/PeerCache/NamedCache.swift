@@ -20,7 +20,7 @@ extension Cache: NamedCache {
 
     /// Declares that the application has no access to this cache, so that no warning asks for it to be listed in `dependsOn`.
     package func markInternal() {
-        untyped.dependencyNode.markInternal()
+        untyped.inputs.dependencyNode.markInternal()
     }
 }
 

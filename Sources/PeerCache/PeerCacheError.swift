@@ -95,6 +95,6 @@ extension PeerCacheError: CodedError {
 
     /// Counts the failure of an operation in the cache's metrics, and converts the error.
     static func reporting(_ error: any Error, in cache: UntypedCache) -> any Error {
-        converting(cache.recordFailure(error))
+        converting(cache.statistics.recordFailure(error))
     }
 }

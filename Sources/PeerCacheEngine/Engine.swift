@@ -54,7 +54,7 @@ package final class Engine: Sendable {
         )
         replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
-        nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, server: nearRenewals)
+        nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
         pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
         let copies = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
@@ -82,8 +82,7 @@ package final class Engine: Sendable {
     }
 
     package func makeCache(_ definition: CacheDefinition) -> UntypedCache {
-        UntypedCache(
-            definition,
+        let services = PeerServices(
             cluster: cluster,
             store: store,
             coherence: coherence,
@@ -92,13 +91,14 @@ package final class Engine: Sendable {
             writes: writes,
             pendingRemovals: pendingRemovals,
             links: links,
+            dependencies: dependencies,
             tagForwarder: tagForwarder,
-            loaders: loaders,
-            loadsMax: loadsMax,
             hotKeys: hotKeys,
             lostSlots: lostSlots,
-            dependencies: dependencies
+            loaders: loaders,
+            loadsMax: loadsMax
         )
+        return UntypedCache(definition, services: services)
     }
 
     package func makeRequestHandler() -> any MessageHandler {
@@ -138,8 +138,14 @@ package final class Engine: Sendable {
         nearRenewer.tick()
         pendingRemovals.tick()
         plugins.send(.tick)
+        for queue in caches.queuesInUse {
+            queue.tick()
+        }
         for cache in caches.inUse {
-            cache.tick()
+            cache.hitChecker.compareSamples()
+            cache.auditor?.tick()
+            cache.nearCache.decodedSize.tick()
+            cache.sourceLoader.tick()
         }
     }
 
@@ -157,7 +163,10 @@ package final class Engine: Sendable {
         cancelTasks()
         plugins.send(.stopped)
         for cache in caches.inUse {
-            cache.stop()
+            cache.nearCache.stop()
+        }
+        for queue in caches.queuesInUse {
+            queue.stop()
         }
     }
 }

@@ -76,7 +76,7 @@ package final class Plugins: Sendable {
 /// Observes the changes to a cache in order to propagate them to the tier or to other regions.
 package protocol WriteObserver: Sendable {
     /// Returns whether the key's owner should call ``willStore(_:hash:_:)`` and ``stored(_:)`` for this write.
-    func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool
+    func observes(_ write: KeyOwner.Write, in cache: CacheDescriptor) -> Bool
     /// A write has been stamped but is not visible yet. This runs under the store's lock.
     func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// A write that was passed to `willStore` has become visible or was abandoned.
@@ -85,18 +85,25 @@ package protocol WriteObserver: Sendable {
     func replicated(_ hash: UInt64)
     /// Called after all members have applied a removal by tags. If `tags` is `nil`, the whole cache was cleared.
     /// - Parameter isRelayed: Whether the removal came from a peer in observer mode. If so, this method is called on every member.
-    func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool)
+    func removed(tags: [HashedTag]?, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool)
 }
 
 extension WriteObserver {
     package func replicated(_: UInt64) {}
-    package func removed(tags _: [HashedTag]?, from _: UntypedCache, upTo _: Stamp, isRelayed _: Bool) {}
+    package func removed(tags _: [HashedTag]?, from _: CacheDescriptor, upTo _: Stamp, isRelayed _: Bool) {}
 }
 
 /// An external store behind one cache. The owner of a key reads it before running the loader.
 package protocol BackingStore: AnyObject, WriteObserver {
-    /// Looks up a key that no peer has. If the store has a value, puts that value in the cache with the lease's stamp.
-    func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough
+    /// Looks up a key that no peer has. The caller puts the value in the cache.
+    /// - Parameter stamp: The stamp that the value will be stored with.
+    func readThrough(
+        _ key: HashedKey,
+        of cache: CacheDescriptor,
+        _ entries: CacheEntries,
+        _ statistics: CacheStatistics,
+        stamp: Stamp
+    ) async -> ReadThrough
     /// Queues a loaded value to be written to the store.
     func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
     /// Calls `next` when all writes of the key have reached the store. If the store is unreachable, `next` is called without waiting.
@@ -107,7 +114,8 @@ package protocol BackingStore: AnyObject, WriteObserver {
 
 /// The result of looking up a key in a `BackingStore`.
 package enum ReadThrough: Sendable {
-    case found(LoadedValue)
+    /// - Parameter ttl: The TTL to store the value with, measured from the value's stamp.
+    case found(FoundValue, ttl: Duration?)
     /// The store has no value for the key.
     case miss
     /// The store was not asked, did not answer, or has a stale value.
@@ -127,7 +135,20 @@ package protocol Votes: AnyObject, Sendable {
     var quorumSizes: QuorumSizes { get }
     /// Returns whether this peer is one of the slot's voters in the given placement.
     func contains(_ slot: Slot, placement: UInt64) -> Bool
-    func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder
-    /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``KeyOwner``.
+    /// Creates the component that takes the place of a cache's ``PrimaryBackupResolver``.
+    func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver
+    /// Creates the component that takes the place of a cache's ``PrimaryBackupCache``.
+    func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency
+    /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``OwnerServer``.
     func serve(_ request: CacheRequest)
+}
+
+/// The lowest components of a cache, on which ``Votes`` builds the components of a strict cache.
+package struct LocalComponents: Sendable {
+    package let cluster: Cluster
+    package let cache: CacheDescriptor
+    package let entries: CacheEntries
+    package let statistics: CacheStatistics
+    package let nearCache: NearEntries
+    package let inputs: InputTracker
 }

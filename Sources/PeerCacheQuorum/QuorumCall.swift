@@ -29,9 +29,9 @@ final class QuorumCall: Sendable {
         var fetching: UInt64?
     }
 
-    private let strict: StrictCache
-    private var cache: UntypedCache { strict.cache }
-    private var cluster: Cluster { strict.cluster }
+    private let localVoter: LocalVoter
+    private var cache: CacheDescriptor { localVoter.cache }
+    private var cluster: Cluster { localVoter.cluster }
     private let key: HashedKey
     private let placement: UInt64
     /// The key's voters. If this peer is one of them, it comes first.
@@ -42,8 +42,8 @@ final class QuorumCall: Sendable {
     private static let hedgeDelay: Int64 = 500_000_000
 
     /// - Parameter deadline: The deadline of the attempt, in monotonic nanoseconds.
-    init(_ strict: StrictCache, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
-        self.strict = strict
+    init(_ localVoter: LocalVoter, _ key: HashedKey, _ work: Work, voters: [PeerID], placement: UInt64, deadline: Int64) {
+        self.localVoter = localVoter
         self.key = key
         self.placement = placement
         self.voters = voters
@@ -167,7 +167,7 @@ final class QuorumCall: Sendable {
             let removal = Content.tombstone(version: cache.types.isVersioned ? version : nil)
             return .store(
                 stamp,
-                found.map { .value($0.bytes, ttl: cache.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal,
+                found.map { .value($0.bytes, ttl: localVoter.entries.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal,
                 to: voters
             )
         case .wait:
@@ -208,7 +208,7 @@ final class QuorumCall: Sendable {
     private func query(_ voter: Int, timeout: Int64 = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
-            return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: value != .none))
+            return handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: value != .none))
         }
         let until = min(deadline, ClusterClock.monotonicNanoseconds &+ timeout)
         call(voter, read(value), deadline: until) { [self] response in
@@ -241,7 +241,7 @@ final class QuorumCall: Sendable {
     private func fetch(from voter: Int) {
         let other = voters[voter]
         if other == cluster.me {
-            return handleReadResponse(voter, strict.vote(key, placement: placement, withValue: true))
+            return handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: true))
         }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
@@ -259,10 +259,10 @@ final class QuorumCall: Sendable {
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
         if voters[voter] == cluster.me {
-            return handleStoreResponse(voter, stamp, strict.vote(content, to: key, stamp: stamp, placement: placement))
+            return handleStoreResponse(voter, stamp, localVoter.vote(content, to: key, stamp: stamp, placement: placement))
         }
         cluster.counters.add(.copiesSent)
-        let message = cache.message(.quorumStore(strict.quorumSizes, placement: placement, stamp), key: key.bytes, content: content)
+        let message = cache.message(.quorumStore(localVoter.quorumSizes, placement: placement, stamp), key: key.bytes, content: content)
         if content.large != nil {
             return store(large: message, stamp, at: voter)
         }
@@ -289,7 +289,7 @@ final class QuorumCall: Sendable {
     }
 
     private func read(_ value: Request.WantedValue) -> Message {
-        cache.message(.quorumRead(strict.quorumSizes, placement: placement, value: value), key: key.bytes)
+        cache.message(.quorumRead(localVoter.quorumSizes, placement: placement, value: value), key: key.bytes)
     }
 
     /// Sends a small request without starting a task.
@@ -405,7 +405,7 @@ struct VoterState: Sendable {
     }
 
     /// Returns `nil` if the response is not a vote.
-    init?(_ response: Response, _ cache: UntypedCache) {
+    init?(_ response: Response, _ cache: CacheDescriptor) {
         switch response {
         case .value(let found, _, _):
             self.init(.init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)

@@ -32,8 +32,33 @@ package final class VoteTable: Votes {
         }
     }
 
-    package func strategy(for cache: UntypedCache) -> any Consistency & KeyHolder {
-        StrictCache(cache: cache, votes: self)
+    package func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver {
+        StrictResolver(cluster: local.cluster, entries: local.entries, sourceLoader: sourceLoader, quorum: makeQuorum(for: local))
+    }
+
+    package func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency {
+        StrictCache(
+            cluster: local.cluster,
+            cache: local.cache,
+            entries: local.entries,
+            statistics: local.statistics,
+            nearCache: local.nearCache,
+            inputs: local.inputs,
+            keyLoader: keyLoader,
+            fallbackLoader: fallbackLoader,
+            quorum: makeQuorum(for: local)
+        )
+    }
+
+    private func makeQuorum(for local: LocalComponents) -> VoterQuorum {
+        let localVoter = LocalVoter(
+            cluster: local.cluster,
+            cache: local.cache,
+            entries: local.entries,
+            nearCache: local.nearCache,
+            votes: self
+        )
+        return VoterQuorum(cluster: local.cluster, cache: local.cache, localVoter: localVoter, statistics: local.statistics)
     }
 
     /// Serves the requests that need no quorum. These load a key after a quorum miss, or fetch a value too large for a transfer batch.
@@ -42,12 +67,12 @@ package final class VoteTable: Votes {
         let reply = request.reply
         let routing = cache.cluster.routing
         /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.
-        func mayLoad(callerCanLoad: Bool, known: Stamp) -> Bool {
+        func mayLoad(_ intent: ReadIntent) -> Bool {
             if !routing.isOwned(request.hash) {
                 reply.send(.notOwner(placement: routing.digest))
-            } else if cache.loader == nil, !callerCanLoad {
-                reply.send(.noLoader(miss: cache.missReason(request.key)))
-            } else if !cache.cluster.clock.accepts(known) {
+            } else if !intent.canLoad(in: cache.descriptor) {
+                reply.send(.noLoader(miss: cache.statistics.missReason(request.key)))
+            } else if !cache.cluster.clock.accepts(intent.known) {
                 reply.reject(.clockSkew)
             } else {
                 return true
@@ -56,20 +81,21 @@ package final class VoteTable: Votes {
         }
         switch request.message.request {
         case .get(let loader, let known, _):
-            guard mayLoad(callerCanLoad: loader == .caller, known: known) else { return }
-            cache.counters.add(.served)
+            let intent = ReadIntent(loadedBy: loader == .caller ? .caller : .cache).knowing(known)
+            guard mayLoad(intent) else { return }
+            cache.statistics.counters.add(.served)
             let key = request.key
-            let miss = cache.missReason(key)
-            request.callers.joinLoad(key, of: cache, known: known, for: reply, callerCanLoad: loader == .caller) {
-                cache.respond(reply, with: $0, miss: miss)
+            let miss = cache.statistics.missReason(key)
+            request.callers.joinLoad(key, of: cache.keyLoader, for: reply, intent: intent) {
+                cache.responder.respond(reply, with: $0, miss: miss)
             }
         case .refresh(let stamp):
-            if mayLoad(callerCanLoad: false, known: stamp) {
-                cache.refresh(request.key, above: stamp)
+            if mayLoad(.get.knowing(stamp)) {
+                cache.keyLoader.refresh(request.key, above: stamp)
             }
         case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
-            if !request.respondWithStoredValue(orExpired: allowsExpired) {
-                request.respondWithMiss()
+            if !cache.responder.respondWithStoredValue(to: request, orExpired: allowsExpired) {
+                cache.responder.respondWithMiss(to: request)
             }
         case .getMany:
             reply.reject(.unsupported)

@@ -230,7 +230,7 @@ package final class VoterDriver: Plugin {
     private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
         let sizes = voter.votes.quorumSizes
         replicas.voterSlots[sizes] = voter.machine.storedSlots
-        let indices = caches.all.filter { $0.quorumSizes == sizes }.map(\.index)
+        let indices = caches.all.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {
             case .adopt(let slot):

@@ -1,5 +1,5 @@
 // PeerCacheQuorum implements strict caches, which use quorums instead of a primary (`protocol.md, "Strict caches"`).
-// ``StrictCache`` performs the caller's reads and writes, and ``VoterServer`` serves them at each voter.
+// ``StrictCache`` performs the caller's reads and writes through a ``VoterQuorum``, and ``VoterServer`` serves them at each voter.
 // ``VoterDriver`` updates the set of slots that this peer may vote on when the membership changes.
 
 package import PeerCacheEngine
@@ -34,7 +34,7 @@ package struct VoterServer: Plugin {
         switch message.request {
         case .quorumRead(let sizes, let placement, let value):
             guard let ballot = ballot(message, sizes, placement) else { break }
-            ballot.cache?.sampleForAudit(ballot.hash)
+            ballot.cache?.statistics.sampleForAudit(ballot.hash)
             read(message, value, ballot)
         case .quorumStore(let sizes, let placement, let stamp):
             if let ballot = ballot(message, sizes, placement) {
@@ -52,7 +52,9 @@ package struct VoterServer: Plugin {
     private func ballot(_ message: IncomingMessage, _ sizes: QuorumSizes?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply
         let cache = voters.caches[message.cache]
-        guard let sizes, cache.map({ $0.acceptsFingerprint(types: message.fingerprint) && $0.quorumSizes == sizes }) ?? true else {
+        guard let sizes,
+            cache.map({ $0.descriptor.acceptsFingerprint(types: message.fingerprint) && $0.descriptor.quorumSizes == sizes }) ?? true
+        else {
             reply.reject(sizes == nil ? .malformed : .incompatible)
             return nil
         }
@@ -60,8 +62,8 @@ package struct VoterServer: Plugin {
             reply.send(abstention(under: placement))
             return nil
         }
-        let secret = cache?.secret ?? hashKey.hashSecret(cache: String(decoding: message.cache, as: UTF8.self))
-        cache?.counters.add(.served)
+        let secret = cache?.descriptor.secret ?? hashKey.hashSecret(cache: String(decoding: message.cache, as: UTF8.self))
+        cache?.statistics.counters.add(.served)
         return Ballot(reply: reply, cache: cache, hash: secret.hash(message.key), votes: votes, placement: placement)
     }
 
@@ -83,10 +85,18 @@ package struct VoterServer: Plugin {
             )
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
-        if value != .none, request.respondWithStoredValue(onlyIfSmall: value == .ifSmall, else: .abstained, if: { ballot.isVoting }) {
-            return
+        if value != .none {
+            let hasResponded = cache.responder.respondWithStoredValue(
+                to: request,
+                onlyIfSmall: value == .ifSmall,
+                else: .abstained,
+                if: { ballot.isVoting }
+            )
+            if hasResponded {
+                return
+            }
         }
-        cast(.vote(StrictCache(cache: cache, votes: ballot.votes).localState(request.view)), ballot)
+        cast(.vote(LocalVoter(of: cache, votes: ballot.votes).localState(request.view)), ballot)
     }
 
     private func store(_ message: IncomingMessage, _ stamp: Stamp, _ ballot: Ballot) {
@@ -98,7 +108,7 @@ package struct VoterServer: Plugin {
         let wasVoting = ballot.isVoting
         var result = WriteResult.discarded
         if let cache = ballot.cache {
-            result = StrictCache(cache: cache, votes: ballot.votes).store(
+            result = LocalVoter(of: cache, votes: ballot.votes).store(
                 message.content,
                 to: KeyView(bytes: message.key, hash: ballot.hash),
                 stamp: stamp

@@ -170,11 +170,12 @@ package final class RegionLink: Sendable {
     }
 
     /// Sends a tag removal to the region. If that is not possible immediately, a clear of the whole cache is queued instead.
-    package func removed(_ tags: [HashedTag], from cache: UntypedCache, upTo stamp: Stamp) {
+    package func removed(_ tags: [HashedTag], from cache: CacheDescriptor, upTo stamp: Stamp) {
         let observer = state.withLock { $0.isDown ? nil : $0.remote }
         let started = observer.flatMap { observer in
             tasks.withLock(\.self).start {
-                if (try? await cache.removeTags(tags, in: observer.cluster, until: observer.cluster.removalDeadline)) != nil {
+                let region = observer.cluster
+                if (try? await BulkRemover.removeTags(tags, from: cache, inRegion: region, until: region.removalDeadline)) != nil {
                     return
                 }
                 self.cleared(cache.index, upTo: stamp)
@@ -303,7 +304,7 @@ package final class RegionLink: Sendable {
                     if response == .none {
                         return .init(changes: [change])
                     }
-                    if cache.options.sendsValuesToRegions {
+                    if cache.descriptor.options.sendsValuesToRegions {
                         _ = self.valueTasks.withLock(\.self).start { await self.sendValue(change, of: cache, after: response, observer) }
                     }
                     return .init()
@@ -351,7 +352,7 @@ package final class RegionLink: Sendable {
     /// - Parameter undelivered: The part of the batch that was not acknowledged, or `nil` if all of it was.
     private func ended(_ delivery: Delivery, unacknowledged undelivered: Delivery?) {
         let now = now
-        let lag = caches.all.map(\.options.sourceLag.millisecondsRoundedUp).max() ?? 0
+        let lag = caches.all.map(\.descriptor.options.sourceLag.millisecondsRoundedUp).max() ?? 0
         let didRespond = undelivered == nil || (undelivered?.keyCount ?? 0) < delivery.keyCount
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
@@ -402,7 +403,7 @@ package final class RegionLink: Sendable {
 
     /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
-        guard cluster.routing.isOwned(change.hash), let found = cache.storedValue(change.hashedKey), found.stamp <= change.stamp,
+        guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey), found.stamp <= change.stamp,
             found.bytes.readableBytes <= WireLimits.chunkBytes
         else { return nil }
         return .value(found.bytes, ttl: found.ttl, isFill: false, tags: found.tags)

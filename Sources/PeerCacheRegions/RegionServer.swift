@@ -50,20 +50,20 @@ package struct RegionServer: Plugin {
         let cache = request.cache
         let key = request.key
         let reply = request.reply
-        guard crossesRegions(cache) else {
+        guard crossesRegions(cache.descriptor) else {
             return reply.send(.ok)
         }
-        guard cache.replicator.admitRequest(for: key.hash, cluster.routing) else {
+        guard cache.owner.replicator.admitRequest(for: key.hash, cluster.routing) else {
             return reply.send(cluster.notOwner)
         }
         let content = Content(request.message.content)
         let wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
-            if valueDigest != 0, cache.storedValue(key).map(digest) == valueDigest {
-                return respond(reply, cache, key, at: cache.knownStamp(key), wasWritten)
+            if valueDigest != 0, cache.entries.storedValue(key).map(digest) == valueDigest {
+                return respond(reply, cache, key, at: cache.entries.knownStamp(key), wasWritten)
             }
         } else {
-            guard cache.knownStamp(key) == seen else {
+            guard cache.entries.knownStamp(key) == seen else {
                 return reply.reject(.conflict)
             }
             if content.isRemoval || wasWritten {
@@ -77,7 +77,7 @@ package struct RegionServer: Plugin {
                 write.content = content
                 write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
             }
-            defer { cache.startRemovingDerivedValues(of: .keys([key.hash])) }
+            defer { cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash])) }
             guard let stored = try? await cache.owner.write(write, to: key) else {
                 return reply.send(.timedOut())
             }
@@ -93,12 +93,12 @@ package struct RegionServer: Plugin {
     }
 
     private func mayHaveWritten(_ key: HashedKey, of cache: UntypedCache) -> Bool {
-        cache.options.sendsValuesToRegions && regions?.hasUnsentWrite(of: cache, key) == true
+        cache.descriptor.options.sendsValuesToRegions && regions?.hasUnsentWrite(of: cache.descriptor, key) == true
     }
 
     /// - Parameter wasWritten: Whether this region may have had an unsent write of the key when the request arrived.
     private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
-        guard cache.options.sendsValuesToRegions else {
+        guard cache.descriptor.options.sendsValuesToRegions else {
             return reply.send(.ok)
         }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
@@ -142,13 +142,13 @@ package struct RegionServer: Plugin {
         let now = cluster.clock.tick()
         let caches = caches.byIndex
         for bucket in buckets.buckets {
-            store.dropStaleEntries(bucket, now: now) { caches[$0].map(crossesRegions) == true ? stamp : .zero }
+            store.dropStaleEntries(bucket, now: now) { caches[$0].map { crossesRegions($0.descriptor) } == true ? stamp : .zero }
         }
         coherence.near.removeAll()
         coherence.invalidateAll()
-        for cache in caches.values where crossesRegions(cache) {  // The order does not matter.
-            await cache.clearBackingStore(upTo: stamp)
-            cache.startRemovingDerivedValues(of: .all)
+        for cache in caches.values where crossesRegions(cache.descriptor) {  // The order does not matter.
+            await cache.bulkRemover.clearBackingStore(upTo: stamp)
+            cache.derivedValues.startRemovingDerivedValues(of: .all)
         }
     }
 }

@@ -46,13 +46,13 @@ package final class Regions: Plugin, WriteObserver {
     // MARK: Observing changes
 
     /// Returns whether the key may have a local write that another region has not acknowledged yet.
-    func hasUnsentWrite(of cache: UntypedCache, _ key: HashedKey) -> Bool {
+    func hasUnsentWrite(of cache: CacheDescriptor, _ key: HashedKey) -> Bool {
         let ownedKey = OwnedKey(key, of: cache)
         return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
     }
 
     /// Returns whether to send a write to other regions. A value computed by `update` is sent only with `acrossRegions: .values`.
-    package func observes(_ write: KeyOwner.Write, in cache: UntypedCache) -> Bool {
+    package func observes(_ write: KeyOwner.Write, in cache: CacheDescriptor) -> Bool {
         crossesRegions(cache) && !write.staysInRegion
             && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
     }
@@ -73,7 +73,7 @@ package final class Regions: Plugin, WriteObserver {
         recent.withLock { $0.insert(BucketIndex(hash: hash)) }
     }
 
-    package func removed(tags: [HashedTag]?, from cache: UntypedCache, upTo stamp: Stamp, isRelayed: Bool) {
+    package func removed(tags: [HashedTag]?, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool) {
         // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
         guard crossesRegions(cache), !isRelayed || cluster.routing.isOwned(0) else { return }
         for link in links {
@@ -132,6 +132,6 @@ package final class Regions: Plugin, WriteObserver {
     }
 }
 
-package func crossesRegions(_ cache: UntypedCache) -> Bool {
-    cache.options.sendsRemovalsToRegions && cache.votes == nil && cache.failure == nil
+package func crossesRegions(_ cache: CacheDescriptor) -> Bool {
+    cache.options.sendsRemovalsToRegions && !cache.isStrict && cache.failure == nil
 }

@@ -27,10 +27,10 @@ struct RemoteRegion: Sendable {
         by content: Content = .tombstone()
     ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
-        let valueDigest = cache.storedValue(key).map(digest) ?? 0
-        let client = KeyClient(cluster: cluster)
-        let message = cache.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
-        let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyClient.Attempt<RegionResponse> in
+        let valueDigest = cache.entries.storedValue(key).map(digest) ?? 0
+        let client = KeyRouter(cluster: cluster)
+        let message = cache.descriptor.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
+        let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyRouter.Attempt<RegionResponse> in
             guard case .send(let owner) = step else {
                 return .done(RegionResponse.none)
             }
@@ -59,12 +59,12 @@ struct RemoteRegion: Sendable {
 
     /// Clears a cache in the other region, and returns whether all members acknowledged it.
     func clear(_ cache: UntypedCache) async -> Bool {
-        let hasAllClocks = await cluster.broadcast(cache.message(.readClock))
+        let hasAllClocks = await cluster.broadcast(cache.descriptor.message(.readClock))
         for _ in 0..<(hasAllClocks ? 1 : 2) {
             // If a member's clock could not be read, that member may have writes newer than the first stamp. A second round removes them.
             let stamp = cluster.makeStamp(above: .zero)
             let isDone = await untilMembersAgree {
-                await cluster.broadcast(cache.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
+                await cluster.broadcast(cache.descriptor.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
             }
             guard isDone else { return false }
         }

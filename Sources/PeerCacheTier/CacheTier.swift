@@ -16,7 +16,7 @@ package final class CacheTier: BackingStore {
 
     // MARK: Writes
 
-    package func observes(_: KeyOwner.Write, in _: UntypedCache) -> Bool {
+    package func observes(_: KeyOwner.Write, in _: CacheDescriptor) -> Bool {
         true
     }
 
@@ -56,43 +56,46 @@ package final class CacheTier: BackingStore {
 
     // MARK: Reads
 
-    /// Looks up a missing key in the tier, and caches a hit as if it had been loaded. The value is stored with the lease's stamp, so that a
-    /// write or removal during the lookup wins. The value's original stamp might also be rejected for being below the eviction watermark.
-    package func readThrough(_ key: HashedKey, for owner: KeyOwner, _ lease: LoadToken) async -> ReadThrough {
-        let cache = owner.cache
+    /// Looks up a missing key in the tier. A value is returned with the caller's `stamp`, because its original stamp might be rejected for
+    /// being below the eviction watermark.
+    package func readThrough(
+        _ key: HashedKey,
+        of cache: CacheDescriptor,
+        _ entries: CacheEntries,
+        _ statistics: CacheStatistics,
+        stamp: Stamp
+    ) async -> ReadThrough {
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
         guard case .record(let record) = result, case .value(let value, let end, let types, _) = record.content else {
-            cache.counters.add(.tierMisses)
+            statistics.counters.add(.tierMisses)
             return .miss
         }
         // The previous owner removed the key, but died before it could write the removal to the tier.
-        if let info = key.withView(cache.storedInfo), info.isTombstone, info.stamp >= record.stamp {
+        if let info = key.withView(entries.storedInfo), info.isTombstone, info.stamp >= record.stamp {
             writeBehind(OwnedKey(key, of: cache), hash: key.hash, info.stamp)
             return .unknown
         }
-        let now = cache.cluster.milliseconds
+        let now = tier.cluster.milliseconds
         // The record may come from an earlier cluster whose clock was ahead of ours. Shorten the TTL by that difference.
         let skew = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
         let remaining = end.map { $0 > now + skew ? $0 - now - skew : 0 }
         let isValid =
-            cache.acceptsFingerprint(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= cache.cluster.valueBytesMax
+            cache.acceptsFingerprint(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= tier.cluster.valueBytesMax
         guard remaining != 0, isValid else {
-            cache.counters.add(.tierMisses)
+            statistics.counters.add(.tierMisses)
             return isValid ? .miss : .unknown
         }
-        cache.counters.add(.tierHits)
-        let age = now > lease.stamp.milliseconds ? now - lease.stamp.milliseconds : 0
+        statistics.counters.add(.tierHits)
+        let age = now > stamp.milliseconds ? now - stamp.milliseconds : 0
         let ttl = remaining.map { Duration(milliseconds: $0 + age) }
-        var loaded = LoadedValue(FoundValue(bytes: ByteBuffer(bytes: value), stamp: lease.stamp, ttlMilliseconds: remaining, source: .own))
-        loaded.isStored = owner.fill(.value(loaded.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
-        cache.adoptStoredTTL(&loaded, of: key)
-        return .found(loaded)
+        let found = FoundValue(bytes: ByteBuffer(bytes: value), stamp: stamp, ttlMilliseconds: remaining, source: .own)
+        return .found(found, ttl: ttl)
     }
 }
 
 extension Tier {
     /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or if its record may be stale.
-    package func read(_ key: HashedKey, of cache: UntypedCache, _ names: TierKeyFormat) async -> TierReadResult? {
+    package func read(_ key: HashedKey, of cache: CacheDescriptor, _ names: TierKeyFormat) async -> TierReadResult? {
         // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)

@@ -83,7 +83,7 @@ extension Tier {
             }
         }
         for (key, stamp) in changes {
-            guard let hash = caches[key.cache]?.hash(key.bytes) else { continue }
+            guard let hash = caches[key.cache]?.descriptor.hash(key.bytes) else { continue }
             enqueue(key, hash: hash, stamp)
         }
     }

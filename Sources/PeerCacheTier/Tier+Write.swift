@@ -169,14 +169,14 @@ extension Tier {
     /// tombstone, because the store cannot tell whether one of the value's tags has been removed.
     private func entry(_ change: Outbox.Change, _ cache: UntypedCache, _ names: TierKeyFormat, datasetHash: UInt64) -> TierWrite {
         let name = names.entry(change.key.bytes)
-        guard let found = cache.storedValue(change.hashedKey), found.tags.isEmpty else {
+        guard let found = cache.entries.storedValue(change.hashedKey), found.tags.isEmpty else {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
         let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView),
             expiresAt: end,
-            typeFingerprint: cache.typeFingerprint,
+            typeFingerprint: cache.descriptor.typeFingerprint,
             datasetHash: datasetHash
         )
         let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor

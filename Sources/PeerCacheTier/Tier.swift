@@ -84,7 +84,7 @@ package final class Tier: Plugin {
     }
 
     func cacheTier(of cache: UntypedCache?) -> CacheTier? {
-        cache?.backingStore as? CacheTier
+        cache?.owner.backingStore as? CacheTier
     }
 
     package var isUp: Bool { state.withLock { $0.link.isUp } }

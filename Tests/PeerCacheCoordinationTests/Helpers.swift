@@ -12,7 +12,7 @@ extension CachePeer {
 
     /// Returns whether this peer owns a key of the named cache.
     func owns(_ key: [UInt8], of cache: String) -> Bool {
-        engine.caches[cache].map { cluster.routing.isOwned($0.hash(key)) } ?? false
+        engine.caches[cache].map { cluster.routing.isOwned($0.descriptor.hash(key)) } ?? false
     }
 }
 

@@ -87,12 +87,14 @@ import PeerCacheTestTraits
             let new = peers[0].cache("new", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             let acked = peers[0].cache("acked", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
             let cluster = peers[0].cluster
-            let hash = new.untyped.hash
+            let hash = new.untyped.descriptor.hash
             let key = try #require((0..<100).first { cluster.table.routing.owner(hash($0.keyBytes)) == cluster.me })
             try await new.set(key, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
-            let ackedKey = try #require((0..<100).first { cluster.table.routing.owner(acked.untyped.hash($0.keyBytes)) == cluster.me })
+            let ackedKey = try #require(
+                (0..<100).first { cluster.table.routing.owner(acked.untyped.descriptor.hash($0.keyBytes)) == cluster.me }
+            )
             try await acked.set(ackedKey, "v")
             #expect(peers[0].snapshot().slotsDirty == 0)
             #expect(peers[1].snapshot().slotsUnsettled == 0)
@@ -197,7 +199,7 @@ import PeerCacheTestTraits
                     newcomer.cluster.lifecycle.stop(newcomer.transport)
                 }  // The peer stops before it has found another peer.
                 for request in [Request.get(loadedBy: .owner), .write(start: .zero, fence: .zero, usesNear: false)] {
-                    let message = cache.untyped.message(request, key: 1.keyBytes)
+                    let message = cache.untyped.descriptor.message(request, key: 1.keyBytes)
                     let response = await caller.cluster.call(newcomer.cluster.me, message, timeout: RequestTimeout(.seconds(10)))
                     #expect(response.status == .notOwner, "stopping: \(isStopping)")
                 }

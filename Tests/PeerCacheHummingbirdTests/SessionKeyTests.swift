@@ -46,8 +46,8 @@ import PeerCacheTestTraits
             /// - Parameter hashed: If `true`, the unresponsive peer owns the hashed key. Otherwise, it owns the plain key.
             func ids(hashed: Bool) -> [String] {
                 (0..<500).map { "id \($0)" }.filter { id in
-                    routing.isOwned(cache.hash(Array(id.utf8))) != hashed
-                        && routing.isOwned(cache.hash([0xFF] + Cryptography.sha256(Array(id.utf8)))) == hashed
+                    routing.isOwned(cache.descriptor.hash(Array(id.utf8))) != hashed
+                        && routing.isOwned(cache.descriptor.hash([0xFF] + Cryptography.sha256(Array(id.utf8)))) == hashed
                 }
             }
             let new = ids(hashed: false)

@@ -79,14 +79,14 @@ import PeerCacheTestTraits
     /// version replays that write. The strict cache must then remove the key's older value.
     @Test func writeAcknowledgedInPrimaryBackupModeRemovesOlderValues() async throws {
         try await withStrictCluster(of: 3) { peers, caches in
-            let key = caches[0].untyped.key(1.keyBytes)
+            let key = caches[0].untyped.descriptor.key(1.keyBytes)
             try await caches[0].set(1, "old")
             let owner = try #require(peers[0].cluster.table.routing.owner(key.hash))
             let sender = try #require(caches.first { $0.untyped.cluster.me != owner }).untyped
             let stamp = sender.cluster.makeStamp(above: .zero)
-            let message = sender.message(.removeOlder(than: stamp), key: key.bytes)
+            let message = sender.descriptor.message(.removeOlder(than: stamp), key: key.bytes)
             #expect(await sender.cluster.call(owner, message, timeout: RequestTimeout(.seconds(5))).status == .ok)
-            #expect(caches.first { $0.untyped.cluster.me == owner }?.untyped.storedValue(key) == nil)
+            #expect(caches.first { $0.untyped.cluster.me == owner }?.untyped.entries.storedValue(key) == nil)
         }
     }
 
@@ -190,21 +190,23 @@ import PeerCacheTestTraits
         try await withStrictCluster(of: 3) { peers, caches in
             let untypedCaches = caches.map(\.untyped)
             let lagging = untypedCaches[2]
-            let hashes = (0..<40).map { untypedCaches[0].hash($0.keyBytes) }
+            let hashes = (0..<40).map { untypedCaches[0].descriptor.hash($0.keyBytes) }
             for (key, hash) in hashes.enumerated() {
                 let stamp = peers[0].cluster.makeStamp(above: .zero)
                 for untyped in untypedCaches.prefix(2) {
                     let content = Content.value(.init(string: "value \(key)"), ttl: nil, isFill: false)
-                    _ = untyped.key(key.keyBytes).withView { key in content.withView { untyped.apply($0, to: key, stamp: stamp) } }
+                    _ = untyped.descriptor.key(key.keyBytes).withView { key in
+                        content.withView { untyped.entries.apply($0, to: key, stamp: stamp) }
+                    }
                 }
                 if key.isMultiple(of: 4) {
-                    lagging.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp)
+                    lagging.entries.store.raiseWatermark(of: BucketIndex(hash: hash), to: stamp)
                 }
                 peers[key % 2].engine.replicator.missed(hash, by: peers[2].cluster.me)
             }
             let dropped = Set(stride(from: 0, to: 40, by: 4).map { BucketIndex(hash: hashes[$0]) })
             func isStored(_ key: Int) -> Bool {
-                lagging.storedValue(lagging.key(key.keyBytes)) != nil
+                lagging.entries.storedValue(lagging.descriptor.key(key.keyBytes)) != nil
             }
             try await eventually("the voter is repaired") {
                 hashes.indices.allSatisfy { isStored($0) || dropped.contains(BucketIndex(hash: hashes[$0])) }
@@ -213,7 +215,7 @@ import PeerCacheTestTraits
                 #expect(!isStored(key))
             }
             #expect(peers.prefix(2).reduce(0) { $0 + $1.cluster.counters.value(.bucketsRepaired) } > 0)
-            #expect(lagging.counters.value(.served) == 0)
+            #expect(lagging.statistics.counters.value(.served) == 0)
         }
     }
 

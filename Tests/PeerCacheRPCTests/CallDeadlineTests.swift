@@ -236,8 +236,8 @@ import PeerCacheTestTraits
         } _: { _, cache, owner in
             // Two of these values fit into one request. The owner acknowledges single writes at once.
             let value = ByteBuffer(repeating: 0, count: 60_000)
-            try? await cache.untyped.writeMany(
-                (0..<8).map { .init(key: cache.untyped.key($0.keyBytes), value: value) },
+            try? await cache.untyped.batchWriter.writeMany(
+                (0..<8).map { .init(key: cache.untyped.descriptor.key($0.keyBytes), value: value) },
                 ttl: nil,
                 since: ClusterClock.monotonicNanoseconds
             )
@@ -280,7 +280,7 @@ import PeerCacheTestTraits
     private func lock(_ cache: Cache<Int, Int>, thenSpend elapsed: Duration) async throws -> LockedKeys {
         let deadline = ClusterClock.monotonicNanoseconds + 3_000_000_000
         let locked = try await LockedKeys(
-            [cache.untyped.key(1.keyBytes)],
+            [cache.untyped.descriptor.key(1.keyBytes)],
             of: cache.untyped,
             .write,
             valueBytesMax: nil,
@@ -334,7 +334,12 @@ import PeerCacheTestTraits
             do {
                 defer { stall.signal() }
                 // This call returns when the connection has declared the owner unresponsive.
-                _ = await cache.untyped.cluster.call(owner.id, cache.untyped.message(.inspect), timeout: timeout, failsIfUnresponsive: true)
+                _ = await cache.untyped.cluster.call(
+                    owner.id,
+                    cache.untyped.descriptor.message(.inspect),
+                    timeout: timeout,
+                    failsIfUnresponsive: true
+                )
                 try await expectBothAttemptsToFail(locked)
             }
             _ = await cache.untyped.cluster.call(owner.id, Message(.readClock), timeout: timeout)
@@ -365,7 +370,7 @@ import PeerCacheTestTraits
             let untyped = cache.untyped
             let key = 1.keyBytes
             if step == .remove {
-                untyped.pendingRemovals.enqueue(.key(OwnedKey(untyped.key(key), of: untyped)))
+                untyped.fences.pendingRemovals.enqueue(.key(OwnedKey(untyped.descriptor.key(key), of: untyped.descriptor)))
             }
             try await eventually("a request has less time than requestTimeout") {
                 let deadline = ClusterClock.monotonicNanoseconds + 500_000_000

@@ -339,7 +339,10 @@ import PeerCacheTestTraits
                     cluster.clock.advance(by: .seconds(1))
                     return regions.caches(cluster).map(\.untyped).allSatisfy { cache in
                         (0...30).allSatisfy {
-                            (cache.observers.last as? PeerCacheRegions.Regions)?.hasUnsentWrite(of: cache, cache.key($0.keyBytes)) == false
+                            (cache.owner.observers.last as? PeerCacheRegions.Regions)?.hasUnsentWrite(
+                                of: cache.descriptor,
+                                cache.descriptor.key($0.keyBytes)
+                            ) == false
                         }
                     }
                 }

@@ -154,7 +154,7 @@ import PeerCacheTestTraits
                 }
                 return key
             }
-            store = cache.untyped.store
+            store = cache.untyped.entries.store
             try await cache.expect(1, 1)
             try await expectError(.loadTimedOut) { _ = try await cache.get(0) }
         }

@@ -252,7 +252,7 @@ import PeerCacheTestTraits
                 #expect(try await cache.get(1)?.count == size)
             }
             #expect(log.lines.filter { $0.contains("warning") && $0.contains("pages") && $0.contains(advice) }.count == 1)
-            #expect(cache.untyped.counters.value(.valuesTooLarge) == 3)
+            #expect(cache.untyped.statistics.counters.value(.valuesTooLarge) == 3)
             let error = try await expectError(.valueTooLarge) { try await cache.set(1, [UInt8](repeating: 7, count: size)) }
             #expect(error?.message.contains(advice) == true)
         }

@@ -89,7 +89,7 @@ import PeerCacheTestTraits
             _ = peers[0].cache("v", key: String.self, value: String.self, codec: versioned)
             for cache in peers.map({ ByteCache($0, "v", options: .init(copies: 1)) }) {
                 // The first peer knows that the cache is versioned. The second learns it from the key's owner.
-                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.cache.hash($0)) }
+                let owned = (0..<100).map(key).first { peers[0].cluster.table.routing.isOwned(cache.cache.descriptor.hash($0)) }
                 let key = try #require(owned)
                 try await expectError(.incompatibleCache) { _ = try await cache.get(key) }
                 try await expectError(.incompatibleCache) { try await cache.set(key, ByteBuffer(string: "x"), ttl: nil) }

@@ -46,7 +46,7 @@ extension TierFixture {
         try await eventually("all pending writes have reached the tier") {
             peers.allSatisfy { peer in
                 guard let tier = peer.tier else { return true }
-                let caches = peer.engine.caches.all.filter { $0.backingStore != nil }
+                let caches = peer.engine.caches.all.filter { $0.owner.backingStore != nil }
                 return tier.state.withLock { state in
                     !state.isCreatingWatermarks && !state.isResending && state.outbox.isEmpty
                         && caches.allSatisfy { state.watermarks[$0.index] != nil }

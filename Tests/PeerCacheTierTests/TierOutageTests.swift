@@ -82,7 +82,9 @@ import PeerCacheTestTraits
             try await waitUntilFlushed(peers)
             // Drop the tombstones, because peers do not keep them forever.
             for untyped in caches.map(\.untyped) {
-                _ = untyped.key(1.keyBytes).withView { untyped.store.drop(untyped.id($0.hash), $0.bytes.bytes) }
+                _ = untyped.descriptor.key(1.keyBytes).withView {
+                    untyped.entries.store.drop(untyped.descriptor.id($0.hash), $0.bytes.bytes)
+                }
             }
             try await caches[0].expect(1, "new")
         }

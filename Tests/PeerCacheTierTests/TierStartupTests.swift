@@ -118,10 +118,10 @@ import PeerCacheTestTraits
         store.setMode(.hangs)
         try await withNewPeer(kind, requestTimeout: .seconds(1)) { cache in
             try await eventually("the peer has stopped waiting") {
-                (cache.untyped.backingStore as? CacheTier)?.tier.state.withLock(\.link.isUnavailable) == true
+                (cache.untyped.owner.backingStore as? CacheTier)?.tier.state.withLock(\.link.isUnavailable) == true
             }
             store.setMode(.works)
-            try await eventually("the tier is connected") { (cache.untyped.backingStore as? CacheTier)?.tier.isUp == true }
+            try await eventually("the tier is connected") { (cache.untyped.owner.backingStore as? CacheTier)?.tier.isUp == true }
             #expect(store.connects == 1)
         }
     }

@@ -76,7 +76,7 @@ import PeerCacheTestTraits
                 try await caches[key % 2].expect(key, "new \(key)")
             }
             #expect(source.loads == before + 50)
-            #expect(caches.reduce(0) { $0 + $1.untyped.counters.value(.tierHits) } == 350)
+            #expect(caches.reduce(0) { $0 + $1.untyped.statistics.counters.value(.tierHits) } == 350)
         }
     }
 
@@ -261,7 +261,7 @@ import PeerCacheTestTraits
         try await withPeers(1, options: .init(nearFor: .zero, tier: false)) { peers, caches in
             let reads = store.reads
             try await caches[0].expect(1, "loaded")
-            #expect(caches[0].untyped.backingStore == nil)
+            #expect(caches[0].untyped.owner.backingStore == nil)
             #expect(store.reads == reads)
             let options = CacheOptions(copies: 3, readFrom: 2, ackedBy: 2, tier: true)
             let strict = peers[0].cache("s", key: Int.self, value: String.self, options: options)

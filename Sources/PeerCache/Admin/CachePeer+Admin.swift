@@ -60,13 +60,13 @@ private struct PeerAdminSource: AdminDataSource {
     }
 
     func keysAreSecret(in cache: String) -> Bool {
-        peer.engine.caches[cache]?.keysAreSecret == true
+        peer.engine.caches[cache]?.descriptor.keysAreSecret == true
     }
 
     func report(key: [UInt8], in name: String) async throws(KeyLookupError) -> KeyReport {
         guard let cache = peer.engine.caches.all.first(where: { $0.name == name }) else { throw .unknownCache }
-        let key = cache.key(key)
-        let lastRead = cache.history.last(key.hash)
+        let key = cache.descriptor.key(key)
+        let lastRead = cache.statistics.history.last(key.hash)
         let found: KeyExplanation
         do {
             found = try await KeyExplanation(of: key, in: cache)

@@ -201,10 +201,10 @@ final class RecentStatistics: Sendable {
         // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
         let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
         return hotKeys.top(20).compactMap { key, fraction, reads in
-            guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.keysAreSecret else { return nil }
+            guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
                 cache: cache.name,
-                key: Self.describe(key: key.bytes, of: cache.types),
+                key: Self.describe(key: key.bytes, of: cache.descriptor.types),
                 share: fraction,
                 readsPerSecond: reads / seconds
             )
@@ -249,11 +249,11 @@ private struct CacheSample: Sendable {
     var loadNanoseconds: UInt64
 
     init(_ cache: UntypedCache) {
-        counts = Self.counters.map(cache.counters.value)
-        counts[3] = cache.counters.misses
-        evictions = UInt64(max(0, cache.store.evictions(of: cache.index)))
-        let gets = cache.metrics.operations.reading(.get)
-        let loads = cache.metrics.loadDuration.durations.reading(.all)
+        counts = Self.counters.map(cache.statistics.counters.value)
+        counts[3] = cache.statistics.counters.misses
+        evictions = UInt64(max(0, cache.entries.store.evictions(of: cache.index)))
+        let gets = cache.statistics.metrics.operations.reading(.get)
+        let loads = cache.statistics.metrics.loadDuration.durations.reading(.all)
         readHistogram = gets.counts
         readNanoseconds = gets.nanoseconds
         loadHistogram = loads.counts
@@ -306,8 +306,8 @@ extension PeerStatus.Cache {
     ) {
         let delta = totals.since(before)
         let counts = delta.counts
-        let usage = cache.store.usage(of: cache.index)
-        let options = cache.options
+        let usage = cache.entries.store.usage(of: cache.index)
+        let options = cache.descriptor.options
         self.init(
             name: cache.name,
             isStrict: options.quorumSizes != nil,
@@ -325,18 +325,19 @@ extension PeerStatus.Cache {
             entries: usage.entries,
             bytes: usage.bytes,
             evictions: delta.evictions,
-            isIrreplaceable: cache.loader == nil && totals.loadCount == 0 && (cache.keysAreSecret || options.ackedBy > 1),
-            keysAreSecret: cache.keysAreSecret,
+            isIrreplaceable: cache.descriptor.loader == nil && totals.loadCount == 0
+                && (cache.descriptor.keysAreSecret || options.ackedBy > 1),
+            keysAreSecret: cache.descriptor.keysAreSecret,
             failure: delta.loadErrorCount == 0
-                ? nil : cache.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
+                ? nil : cache.statistics.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
             costs: .init(
                 readSeconds: Double(delta.readNanoseconds) / 1e9,
                 loadSeconds: Double(delta.loadNanoseconds) / 1e9,
                 isUseless: delta.readCount == 0 ? nil : (slowerThanLoaderSeconds ?? 0) >= 600,
-                softMilliseconds: options.staleFor > .zero && cache.loader != nil
+                softMilliseconds: options.staleFor > .zero && cache.descriptor.loader != nil
                     ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil
             ),
-            hasLoader: cache.loader != nil || totals.loadCount > 0
+            hasLoader: cache.descriptor.loader != nil || totals.loadCount > 0
         )
         audit = cache.auditor.map { $0.summary(now: cache.cluster.milliseconds) }.map {
             PeerStatus.Audit(checked: $0.checked, stale: $0.stale, oldestSeconds: Int(clamping: $0.oldestMilliseconds / 1000))
@@ -346,13 +347,13 @@ extension PeerStatus.Cache {
 
 extension PeerStatus.LoadFailure {
     fileprivate init(_ error: any Error, _ cache: UntypedCache, seconds: Int) {
-        let options = cache.options
+        let options = cache.descriptor.options
         let text =
             switch error {
             case is CancellationError:
                 "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
             // Show only the error's type, because its description could contain a secret key.
-            case _ where cache.keysAreSecret:
+            case _ where cache.descriptor.keysAreSecret:
                 "\(type(of: error))"
             default:
                 "\(error)"

@@ -12,12 +12,12 @@ extension CachePeer {
         var checked = 0
         var suspects: [(cache: UntypedCache, key: HashedKey, entry: AuditedEntry, loaded: AuditedEntry)] = []
         for owner in caches {
-            guard let source = ([owner] + caches).first(where: { $0.name == owner.name && $0.loader != nil }) else { continue }
-            for key in owner.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.key) {
-                guard let entry = await owner.ownedEntry(key) else { continue }
+            guard let source = ([owner] + caches).first(where: { $0.name == owner.name && $0.descriptor.loader != nil }) else { continue }
+            for key in owner.entries.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.descriptor.key) {
+                guard let entry = await owner.comparer.ownedEntry(key) else { continue }
                 checked += 1
-                guard let loaded = try await PeerCacheError.converting({ try await source.readSource(key) }) else { continue }
-                if source.differs(entry, from: loaded) {
+                guard let loaded = try await PeerCacheError.converting({ try await source.comparer.readSource(key) }) else { continue }
+                if source.comparer.differs(entry, from: loaded) {
                     suspects.append((source, key, entry, loaded))
                 }
             }
@@ -28,8 +28,10 @@ extension CachePeer {
         }
         var stale: [String] = []
         for (cache, key, entry, loaded) in suspects {
-            guard try await PeerCacheError.converting({ try await cache.isStale(entry, of: key, earlier: loaded) }) else { continue }
-            stale.append("\(cache.name): \(cache.describe(key))")
+            guard try await PeerCacheError.converting({ try await cache.comparer.isStale(entry, of: key, earlier: loaded) }) else {
+                continue
+            }
+            stale.append("\(cache.name): \(cache.comparer.describe(key))")
         }
         return (checked, stale.sorted())
     }

@@ -175,7 +175,7 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
                 batcher: ObjectIdentifier(self),
                 privateLoads: origin.privateLoads ?? PrivateLoads(),
                 inputs: inputs,
-                cache: callers.compactMap(\.cache).first
+                tracker: callers.compactMap(\.tracker).first
             )
             let result: Result<[Key: Loaded<Value>], any Error>
             do {

@@ -3,12 +3,12 @@ package import PeerCacheEngine
 /// Atomic access to several keys, for the transactions, scripts and multi-key commands of the Redis port.
 extension ByteCache {
     /// Whether the cache is strict, in which case it supports only reads and plain writes.
-    package var isStrict: Bool { cache.options.quorumSizes != nil }
+    package var isStrict: Bool { cache.descriptor.options.quorumSizes != nil }
 
     /// Throws if the cache is strict, with the same error as ``change(_:_:)``.
     package func rejectIfStrict() throws {
         if isStrict {
-            throw PeerCacheError.reporting(cache.updateUnsupportedError, in: cache)
+            throw PeerCacheError.reporting(cache.descriptor.updateUnsupportedError, in: cache)
         }
     }
 
@@ -23,11 +23,11 @@ extension ByteCache {
         do {
             try rejectIfVersioned(of: untyped)
             for key in keys {
-                try await untyped.prepare(key)
+                try await untyped.preconditions.prepare(key)
             }
-            let keys = keys.map(untyped.key)
-            for key in keys where untyped.pendingRemovals.covers(key, of: untyped) {
-                _ = try await Deadline.limit(to: deadline) { try await untyped.remove(key) }
+            let keys = keys.map(untyped.descriptor.key)
+            for key in keys where untyped.fences.pendingRemovals.covers(key, of: untyped.descriptor) {
+                _ = try await Deadline.limit(to: deadline) { try await untyped.client.remove(key) }
             }
             return try await LockedKeys(keys, of: untyped, mode, valueBytesMax: valueBytesMax, deadline: deadline)
         } catch let error as any CodedError {
@@ -40,11 +40,11 @@ extension ByteCache {
         let untyped = cache
         guard let voters = VoterLocks(untyped) else { return }
         do {
-            try await untyped.prepare()
+            try await untyped.preconditions.prepare()
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
-        await voters.waitToRead(keys.map(untyped.key))
+        await voters.waitToRead(keys.map(untyped.descriptor.key))
     }
 
     /// In a strict cache, locks the keys while `write` runs, so that the write cannot happen in the middle of a transaction. In other
@@ -71,7 +71,7 @@ extension ByteCache {
 
     /// Runs the reads of one command under a shared deadline. If the cache has a loader, there is no deadline.
     package func withReadDeadline<Result>(keyCount: Int, _ body: () async -> Result) async -> Result {
-        await Deadline.limit(to: cache.readDeadline(keyCount: keyCount), body)
+        await Deadline.limit(to: cache.client.readDeadline(keyCount: keyCount), body)
     }
 
     /// The timeout of a single-key command, in nanoseconds.
@@ -92,9 +92,9 @@ extension ByteCache {
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
-        guard untyped.votes == nil, await validate(keys.map(untyped.key), since: stamp, untyped) else { return false }
+        guard untyped.votes == nil, await validate(keys.map(untyped.descriptor.key), since: stamp, untyped) else { return false }
         // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.
-        return !untyped.writes.gate.hasChanged(since: stamp)
+        return !untyped.owner.writes.gate.hasChanged(since: stamp)
     }
 
     private func validate(_ keys: [HashedKey], since stamp: Stamp, _ untyped: UntypedCache) async -> Bool {
@@ -112,7 +112,7 @@ extension ByteCache {
                         // Wait for a full request timeout, even past the command's deadline. An owner that times out is skipped, and a
                         // shorter timeout could skip a healthy owner.
                         let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
-                        let message = untyped.message(.validate(since: stamp), body: batch.encoded)
+                        let message = untyped.descriptor.message(.validate(since: stamp), body: batch.encoded)
                         switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
                         case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
                             return false
@@ -129,6 +129,6 @@ extension ByteCache {
     /// The synchronous form of ``areUnchanged(_:since:)``. It returns false if another peer owns one of the keys.
     package func areUnchangedNow(_ keys: [[UInt8]], since stamp: Stamp) -> Bool {
         let untyped = cache
-        return keys.allSatisfy { OwnerLocks(cache: untyped).isUnchanged(untyped.key($0), since: stamp) }
+        return keys.allSatisfy { OwnerLocks(cache: untyped).isUnchanged(untyped.descriptor.key($0), since: stamp) }
     }
 }

@@ -21,9 +21,9 @@ struct LockServer: Plugin {
         case .unlock(let token):
             guard let (request, keys) = accept(message, isForOwner: false, isStrict: nil) else { break }
             // Abort the transaction's pending lock requests. Otherwise they could lock the keys after this unlock and never release them.
-            request.cache.updateQueue.abortRequests(of: token)
+            request.cache.owner.updateQueue.abortRequests(of: token)
             for key in keys {
-                request.cache.updateQueue.release(key.bytes, token)
+                request.cache.owner.updateQueue.release(key.bytes, token)
             }
             message.reply.send(.ok)
         case .validate(let stamp):
@@ -46,7 +46,7 @@ struct LockServer: Plugin {
             message.reply.reject(isExpected ? .malformed : .unsupported)
             return nil
         }
-        return (request, keys.map { request.cache.key(Array($0)) })
+        return (request, keys.map { request.cache.descriptor.key(Array($0)) })
     }
 
     private func lock(_ keys: [HashedKey], _ lock: KeyLock, withValues: Bool, _ request: CacheRequest) {
@@ -55,7 +55,7 @@ struct LockServer: Plugin {
         guard cache.votes == nil else {
             return lockAsVoter(keys, lock, request)
         }
-        cache.counters.add(.served, UInt64(keys.count))
+        cache.statistics.counters.add(.served, UInt64(keys.count))
         startLocking(request, lock.token) {
             let values = await OwnerLocks(cache: cache).lock(keys, with: lock.token == 0 ? nil : lock) {
                 withValues ? min($0.readableBytes, LockReply.inlineBytesMax) : 0
@@ -69,7 +69,7 @@ struct LockServer: Plugin {
 
     /// Registers the request, so that a later `unlock` can abort it, and then runs `body` in a task.
     private func startLocking(_ request: CacheRequest, _ token: UInt64, _ body: @escaping @Sendable () async -> Void) {
-        let queue = request.cache.updateQueue
+        let queue = request.cache.owner.updateQueue
         queue.beginRequest(of: token)
         let isStarted = callers.start(request.reply) {
             await body()
@@ -83,7 +83,7 @@ struct LockServer: Plugin {
     /// Serves a lock request for a strict cache (see ``VoterLocks``), without checking that this peer is a voter for the keys. A request
     /// with token 0 takes no lock, and only waits until the keys may be read.
     private func lockAsVoter(_ keys: [HashedKey], _ lock: KeyLock, _ request: CacheRequest) {
-        let queue = request.cache.updateQueue
+        let queue = request.cache.owner.updateQueue
         let reply = request.reply
         guard lock.token == 0 else {
             startLocking(request, lock.token) { reply.send(await queue.acquire(keys, lock) ? .ok : .timedOut()) }

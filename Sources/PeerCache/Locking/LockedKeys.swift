@@ -55,7 +55,7 @@ package struct LockedKeys: Sendable {
     /// If this is true, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
         guard lock.token != 0, cache.votes == nil else { return false }
-        let gate = cache.writes.gate
+        let gate = cache.owner.writes.gate
         let timeout = gate.timeouts.withLock { $0.idle }
         return ClusterClock.monotonicNanoseconds - start.nanoseconds >= timeout && gate.hasChanged(since: start.stamp)
     }
@@ -113,7 +113,7 @@ package struct LockedKeys: Sendable {
         var bytes = 0
         let routing = cluster.routing
         guard let groups = KeyBatch.groupedByOwner(keys, routing) else {
-            throw KeyClient(cluster: cluster).noOwnerError
+            throw KeyRouter(cluster: cluster).noOwnerError
         }
         for (owner, owned) in groups {
             var rest = owned.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }[...]
@@ -121,7 +121,7 @@ package struct LockedKeys: Sendable {
                 try Task.checkCancellation()
                 guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timeoutError }
                 let batch = KeyBatch(prefixOf: rest)
-                let fences = batch.keys.map(cache.invalidationFence)
+                let fences = batch.keys.map(cache.fences.invalidationFence)
                 if lock.token != 0 {
                     requestedKeys[owner, default: []].formUnion(batch.keys.map(\.bytes))
                 }
@@ -135,7 +135,7 @@ package struct LockedKeys: Sendable {
                     for (index, versioned) in reply.values.enumerated() {
                         let key = batch.keys[index]
                         var found = versioned.found
-                        if let value = found, cache.isInvalidated(value, of: key, by: fences[index]) {
+                        if let value = found, cache.fences.isInvalidated(value, of: key, by: fences[index]) {
                             found = nil
                         }
                         entries[key.bytes] = Entry(
@@ -169,8 +169,8 @@ package struct LockedKeys: Sendable {
 
     private mutating func readByQuorum(_ keys: [HashedKey], valueBytesMax: Int) async throws {
         let bytes = Lock(0)
-        let values = try await cache.loadMany(count: keys.count) { [cache] index in
-            let found = try await cache.readCachedUncounted(keys[index])
+        let values = try await ConcurrentLoads(of: cache.descriptor).run(count: keys.count) { [cache] index in
+            let found = try await cache.fencedReader.readCachedUncounted(keys[index])
             try bytes.withLock { bytes in
                 bytes += found?.bytes.readableBytes ?? 0
                 if bytes > valueBytesMax {
@@ -210,7 +210,12 @@ package struct LockedKeys: Sendable {
             wantsValues: withValues
         )
         let body: ByteBuffer
-        switch await cluster.call(owner, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
+        switch await cluster.call(
+            owner,
+            cache.descriptor.message(request, body: batch.encoded),
+            timeout: timeout,
+            failsIfUnresponsive: true
+        ) {
         case .body(let bytes):
             body = bytes
         case .rejected(.unsupported):
@@ -218,16 +223,21 @@ package struct LockedKeys: Sendable {
         case .rejected(.shuttingDown), .unanswered:
             return .retry
         case .notOwner(let placement):
-            _ = KeyClient(cluster: cluster).refused(under: placement, by: owner, routing)
+            _ = KeyRouter(cluster: cluster).refused(under: placement, by: owner, routing)
             return .retry
         case let response:
-            throw cache.error(of: response, from: owner)
+            throw cache.descriptor.error(of: response, from: owner)
         }
         guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.values.count else {
             throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
         }
         for index in reply.omitted {
-            switch await cache.fetch(batch.keys[index], from: owner, timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))) {
+            switch await cache.cluster.fetch(
+                batch.keys[index],
+                of: cache.descriptor,
+                from: owner,
+                timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))
+            ) {
             case .found(let found):
                 reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
             case .absent(let stamp):
@@ -249,7 +259,7 @@ package struct LockedKeys: Sendable {
     /// Records a hit or a miss for each key of a strict cache, because reading the keys under a lock does not update those metrics.
     package func countReads() {
         for (key, entry) in entries {
-            cache.recordRead(cache.key(key), entry.source)
+            cache.statistics.recordRead(cache.descriptor.key(key), entry.source)
         }
     }
 
@@ -257,19 +267,19 @@ package struct LockedKeys: Sendable {
     /// - Parameter retained: The keys to leave locked. Each of them is unlocked when it is written.
     package func release(except retained: Set<[UInt8]> = []) {
         for (owner, keys) in requestedKeys {
-            release(keys.subtracting(retained).map(cache.key), at: owner)
+            release(keys.subtracting(retained).map(cache.descriptor.key), at: owner)
         }
     }
 
     private func release(_ keys: [HashedKey], at owner: PeerID) {
         guard owner != cluster.me else {
             for key in keys {
-                cache.updateQueue.release(key.bytes, lock.token)
+                cache.owner.updateQueue.release(key.bytes, lock.token)
             }
             return
         }
         for batch in KeyBatch.all(of: keys) {
-            cluster.post(cache.message(.unlock(token: lock.token), body: batch.encoded), to: owner)
+            cluster.post(cache.descriptor.message(.unlock(token: lock.token), body: batch.encoded), to: owner)
         }
     }
 
@@ -287,7 +297,7 @@ package struct LockedKeys: Sendable {
         guard var entry = entries[bytes], case .write(let content, let preserved) = change.resolved(exists: entry.cached != nil) else {
             return true
         }
-        let key = cache.key(bytes)
+        let key = cache.descriptor.key(bytes)
         guard let owner = entry.owner else {
             try await PeerCacheError.converting { try await writeByQuorum(content, to: key) }
             return true
@@ -296,7 +306,7 @@ package struct LockedKeys: Sendable {
             entry.version = VersionedValue.overwriteStamp
         }
         let isAcknowledged = try await PeerCacheError.converting {
-            try await cache.changing(.keys([key.hash]), until: lock.deadline) {
+            try await cache.derivedValues.changing(.keys([key.hash]), until: lock.deadline) {
                 try await writeLocked(content, keeping: preserved, to: key, version: entry.version, at: owner)
             }
         }
@@ -304,7 +314,7 @@ package struct LockedKeys: Sendable {
             release([key], at: owner)
             return false
         }
-        cache.counters.add(content.isRemoval ? .removes : .sets)
+        cache.statistics.counters.add(content.isRemoval ? .removes : .sets)
         return true
     }
 
@@ -329,7 +339,10 @@ package struct LockedKeys: Sendable {
             // The old value has expired. If the new value inherits that expiry, it has expired too, so skip the write.
             return (preserved.isEmpty ? .write(content) : .keep, true)
         }
-        if try await Deadline.limit(to: writeDeadline, { try await PeerCacheError.converting { try await cache.change(bytes, decide) } }) {
+        if try await Deadline.limit(
+            to: writeDeadline,
+            { try await PeerCacheError.converting { try await cache.client.change(bytes, decide) } }
+        ) {
             return
         }
         throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
@@ -345,9 +358,9 @@ package struct LockedKeys: Sendable {
             throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key expired before the key was written")
         }
         if case .value(let bytes, let ttl, _, let tags) = content {
-            _ = try await cache.set(bytes, ttl: ttl, tags: tags, under: key)
+            _ = try await cache.client.set(bytes, ttl: ttl, tags: tags, under: key)
         } else {
-            _ = try await cache.remove(key)
+            _ = try await cache.client.remove(key)
         }
     }
 
@@ -381,11 +394,15 @@ package struct LockedKeys: Sendable {
             return status == .ok || status == .superseded
         }
         let request = Request.compareAndSet(start: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
-        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
+        switch await cluster.call(
+            owner,
+            cache.descriptor.message(request, key: key.bytes, content: content),
+            timeout: RequestTimeout(deadline)
+        ) {
         case .written(let stamp, _):
-            PrimaryBackupCache(cache: cache).acknowledged(key, stamp, by: owner)
+            cache.primaryBackup.acknowledged(key, stamp, by: owner)
         case .superseded(let stamp):
-            cache.dropNear(key, below: stamp)
+            cache.nearCache.dropNear(key, below: stamp)
         case .timedOut:
             throw cache.owner.unacknowledgedError
         default:

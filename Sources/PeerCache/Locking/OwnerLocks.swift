@@ -18,13 +18,13 @@ struct OwnerLocks {
         // Call `admitRequest` for every key, even after it has refused one. If the key's slot has not arrived yet, the call moves the slot
         // up in the transfer queue. All missing slots then arrive together, so the caller need not retry once per slot.
         let routing = cluster.routing
-        guard keys.count(where: { cache.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
+        guard keys.count(where: { cache.owner.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
         for key in keys {
             guard bytes < LockReply.bytesTarget else { break }
             if let lock {
-                guard await cache.updateQueue.acquire(key.bytes, lock) else { break }
-                guard !cache.writes.gate.isClosed, lock.isReadOnly || cache.replicator.lease.allowsWrites else {
-                    cache.updateQueue.release(key.bytes, lock.token)
+                guard await cache.owner.updateQueue.acquire(key.bytes, lock) else { break }
+                guard !cache.owner.writes.gate.isClosed, lock.isReadOnly || cache.owner.replicator.lease.allowsWrites else {
+                    cache.owner.updateQueue.release(key.bytes, lock.token)
                     break
                 }
             }
@@ -44,6 +44,7 @@ struct OwnerLocks {
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
         // Check the lock before the stamp. Otherwise we could miss a transaction that writes and unlocks the key between the checks.
-        cache.replicator.isServing(key.hash) && !cache.updateQueue.blocksRead(of: key.bytes) && cache.knownStamp(key) <= stamp
+        cache.owner.replicator.isServing(key.hash) && !cache.owner.updateQueue.blocksRead(of: key.bytes)
+            && cache.entries.knownStamp(key) <= stamp
     }
 }

@@ -16,7 +16,7 @@ struct VoterLocks: Sendable {
     private var cluster: Cluster { cache.cluster }
 
     init?(_ cache: UntypedCache) {
-        guard let sizes = cache.quorumSizes else { return nil }
+        guard let sizes = cache.descriptor.quorumSizes else { return nil }
         self.cache = cache
         self.quorumSizes = sizes
     }
@@ -40,7 +40,7 @@ struct VoterLocks: Sendable {
     /// - Returns: False if the lock's deadline has passed.
     func acquire(_ keys: [HashedKey], at voter: PeerID, _ lock: KeyLock) async throws -> Bool {
         if voter == cluster.me {
-            return await cache.updateQueue.acquire(keys, lock)
+            return await cache.owner.updateQueue.acquire(keys, lock)
         }
         for batch in KeyBatch.all(of: keys) {
             let wait = lock.deadline - ClusterClock.monotonicNanoseconds
@@ -52,13 +52,18 @@ struct VoterLocks: Sendable {
                 isReadOnly: lock.isReadOnly,
                 quorumSizes: quorumSizes
             )
-            switch await cluster.call(voter, cache.message(request, body: batch.encoded), timeout: timeout, failsIfUnresponsive: true) {
+            switch await cluster.call(
+                voter,
+                cache.descriptor.message(request, body: batch.encoded),
+                timeout: timeout,
+                failsIfUnresponsive: true
+            ) {
             case .body:
                 continue
             case .timedOut:
                 return false
             case .rejected(.overloaded), .unanswered(.overloaded):
-                throw cache.error(of: .unanswered(.overloaded), from: voter)
+                throw cache.descriptor.error(of: .unanswered(.overloaded), from: voter)
             case .unanswered(.cancelled):
                 throw CancellationError()
             default:
@@ -73,7 +78,7 @@ struct VoterLocks: Sendable {
     /// A transaction holds its locks at all reachable voters, so it is enough to hear from a majority. One stalled voter causes no delay.
     func waitToRead(_ keys: [HashedKey]) async {
         // Remove duplicate keys, because they would count one voter's answer twice.
-        let keys = Set(keys.map(\.bytes)).map(cache.key)
+        let keys = Set(keys.map(\.bytes)).map(cache.descriptor.key)
         let routing = cluster.routing
         var pendingResponses: [[UInt8]: Int] = [:]
         for key in keys {
@@ -101,11 +106,14 @@ struct VoterLocks: Sendable {
     private func waitToRead(_ batch: KeyBatch, at voter: PeerID) async -> Bool {
         if voter == cluster.me {
             for key in batch.keys {
-                await cache.updateQueue.waitToRead(key.bytes)
+                await cache.owner.updateQueue.waitToRead(key.bytes)
             }
             return true
         }
-        let message = cache.message(.lock(token: 0, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes), body: batch.encoded)
+        let message = cache.descriptor.message(
+            .lock(token: 0, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes),
+            body: batch.encoded
+        )
         return await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true).status == .ok
     }
 }

@@ -25,7 +25,9 @@ extension Metric {
         ),
         cache("loads_total", "Loader calls on this peer", .loads),
         cache("load_errors_total", "Loader calls that threw", .loadErrors),
-        perCache(loadDuration, .histogram, "Loader duration in seconds") { .histogram($0.metrics.loadDuration.durations.reading(.all)) },
+        perCache(loadDuration, .histogram, "Loader duration in seconds") {
+            .histogram($0.statistics.metrics.loadDuration.durations.reading(.all))
+        },
         cache("coalesced_waits_total", "Reads that waited for another read's load", .coalescedWaits),
         cache(
             "loads_refused_total",
@@ -43,7 +45,9 @@ extension Metric {
             label: "code",
             source: .read { stats in
                 stats.caches.flatMap { cache in
-                    ErrorKind.operationErrors.map { MetricSample(cache.metrics.labels, "\($0)", .count(cache.errors.value($0))) }
+                    ErrorKind.operationErrors.map {
+                        MetricSample(cache.statistics.metrics.labels, "\($0)", .count(cache.statistics.errors.value($0)))
+                    }
                 }
             }
         ),
@@ -70,19 +74,19 @@ extension Metric {
             source: .read { stats in
                 stats.caches.flatMap { cache in
                     CacheMetrics.Operation.allCases.map {
-                        MetricSample(cache.metrics.labels, "\($0)", .histogram(cache.metrics.operations.reading($0)))
+                        MetricSample(cache.statistics.metrics.labels, "\($0)", .histogram(cache.statistics.metrics.operations.reading($0)))
                     }
                 }
             }
         ),
         perCache("cache_bytes", .gauge, "Bytes used by a cache in this peer's store, including overhead") {
-            .gauge(Double($0.store.usage(of: $0.index).bytes))
+            .gauge(Double($0.entries.store.usage(of: $0.index).bytes))
         },
         perCache("cache_evictions_total", .counter, "Entries of a cache that this peer evicted because memory was full") {
-            .count(UInt64($0.store.evictions(of: $0.index)))
+            .count(UInt64($0.entries.store.evictions(of: $0.index)))
         },
         perCache("cache_entries", .gauge, "Entries of a cache in this peer's store") {
-            .gauge(Double($0.store.usage(of: $0.index).entries))
+            .gauge(Double($0.entries.store.usage(of: $0.index).entries))
         },
     ]
 
@@ -286,7 +290,7 @@ extension Metric {
             name: name,
             kind: kind,
             help: help,
-            source: .read { stats in stats.caches.map { MetricSample($0.metrics.labels, nil, read($0)) } }
+            source: .read { stats in stats.caches.map { MetricSample($0.statistics.metrics.labels, nil, read($0)) } }
         )
     }
 

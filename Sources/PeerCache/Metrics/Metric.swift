@@ -36,7 +36,9 @@ struct Metric: Sendable {
         switch source {
         case .caches(let counters):
             stats.caches.flatMap { cache in
-                counters.map { MetricSample(cache.metrics.labels, $0.value, .count(cache.counters.value($0.counter))) }
+                counters.map {
+                    MetricSample(cache.statistics.metrics.labels, $0.value, .count(cache.statistics.counters.value($0.counter)))
+                }
             }
         case .peer(let counter):
             [MetricSample(stats.labels, nil, .count(stats.counters.value(counter)))]

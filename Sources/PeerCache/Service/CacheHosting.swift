@@ -24,7 +24,7 @@ struct CacheHosting: Plugin {
     }
 
     static func announce(_ cache: UntypedCache) {
-        if cache.isAnnounced {
+        if cache.descriptor.isAnnounced {
             broadcast(WireCache(cache), in: cache.cluster)
         }
     }
@@ -49,21 +49,22 @@ struct CacheHosting: Plugin {
             options.adopt(announced, storeBytes: storeBytes)
         }
         guard (try? options.validate(cache: name)) != nil, options.quorumSizes == nil else { return nil }
-        if let known = caches[name]?.types {
+        if let known = caches[name]?.descriptor.types {
             // If this peer only hosts the cache and the announced types or options are different, assume that a deploy is changing them,
             // and register the cache again. A relayed announcement may be outdated, so it can only supply options that are still unknown.
             let suppliesOptions = known.hostOptions == nil && types.hasSameEncoding(as: known)
             guard types.replaces(known), !cache.isRelayed || suppliesOptions else { return nil }
         }
         let hosted = register(name, options, types)
-        return hosted?.failure == nil ? hosted : nil
+        return hosted?.descriptor.failure == nil ? hosted : nil
     }
 
     func handle(_ event: PluginEvent) {
         guard case .connectionOpened(let connection) = event else { return }
         // An observer may never connect to the peer that has declared a dependency, so it is told all known inputs. Observers do not pass
         // them on, because a dependency that the application has removed would then never be forgotten.
-        let known = caches.all.filter { $0.isAnnounced && !(isObserver && $0.types.isHosted) }.flatMap { cache -> [WireCache] in
+        let known = caches.all.filter { $0.descriptor.isAnnounced && !(isObserver && $0.descriptor.types.isHosted) }.flatMap {
+            cache -> [WireCache] in
             guard connection.role == .observer else {
                 return [WireCache(cache)]
             }
@@ -80,7 +81,7 @@ struct CacheHosting: Plugin {
             // Adopt the announced `replaces` option only for a hosted cache. A cache that this process registered must keep its own
             // options. Otherwise a deploy that removes `replaces` would never unlink the two caches.
             if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
-                let known = cache.name.withUnsafeBytes({ caches[$0] }), known.types.isHosted, known.name != replaced
+                let known = cache.name.withUnsafeBytes({ caches[$0] }), known.descriptor.types.isHosted, known.name != replaced
             {
                 links.add(known.name, replaces: replaced)
             }
@@ -98,27 +99,31 @@ struct CacheHosting: Plugin {
     }
 }
 
-extension UntypedCache {
+extension CacheDescriptor {
     fileprivate var isAnnounced: Bool { quorumSizes == nil && failure == nil }
 }
 
 extension WireCache {
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
-        let options = cache.options
-        let replaces = cache.types.isHosted ? cache.links.nameReplaced(by: cache.name) : options.replaces
+        let options = cache.descriptor.options
+        let replaces = cache.descriptor.types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.name) : options.replaces
         self.init(
-            name: cache.nameBytes,
-            type: cache.typeFingerprint,
+            name: cache.descriptor.nameBytes,
+            type: cache.descriptor.typeFingerprint,
             copies: options.copies,
             ackedBy: options.ackedBy,
             nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
             staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
-            isVersioned: cache.types.isVersioned,
-            isRelayed: cache.types.isHosted,
+            isVersioned: cache.descriptor.types.isVersioned,
+            isRelayed: cache.descriptor.types.isHosted,
             replaces: Array((replaces ?? "").utf8)
         )
-        let inputs = inputs ?? (cache.types.isHosted ? cache.dependencies.announcedInputs(of: cache.name) : options.inputNames)
+        let inputs =
+            inputs
+            ?? (cache.descriptor.types.isHosted ? cache.derivedValues.dependencies.announcedInputs(of: cache.name) : options.inputNames)
         self.inputs = inputs.map { Array($0.utf8) }
-        hostOptions = cache.types.isHosted ? cache.types.hostOptions : (options as? CacheOptions)?.hostOptions(in: cache.store)
+        hostOptions =
+            cache.descriptor.types.isHosted
+            ? cache.descriptor.types.hostOptions : (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
     }
 }

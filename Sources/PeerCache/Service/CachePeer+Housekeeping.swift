@@ -38,7 +38,7 @@ extension CachePeer {
         metrics.loopProbe.probe(eventLoopGroup)
         metrics.reporter?.report(statistics)
         for (index, cache) in engine.caches.all.enumerated() {
-            let count = cache.counters.value(.loadsRefused)
+            let count = cache.statistics.counters.value(.loadsRefused)
             let now = ClusterClock.monotonicNanoseconds
             let refused: UInt64? = refusedLoads.withLock { state in
                 if index >= state.counts.count {

@@ -16,7 +16,7 @@ extension CachePeer {
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0)
         var failure: PeerCacheError?
-        if engine.caches[name].map({ types.replaces($0.types) }) ?? true {
+        if engine.caches[name].map({ types.replaces($0.descriptor.types) }) ?? true {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
             do throws(PeerCacheError) {
                 index = try registerInStore(name, options, types)
@@ -27,7 +27,7 @@ extension CachePeer {
         // A standalone test peer runs a strict cache as a primary-backup cache. With only one peer, both kinds give the same guarantees.
         let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
         let secret = hashKey.hashSecret(cache: name)
-        let hadRenewedEntries = engine.caches[name]?.renewsNearEntries ?? false
+        let hadRenewedEntries = engine.caches[name]?.descriptor.renewsNearEntries ?? false
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
             var definition = CacheDefinition(
                 name: name,
@@ -55,14 +55,14 @@ extension CachePeer {
             return engine.makeCache(definition)
         }
         guard isNew else {
-            if cache.failure == nil, cache.types == types, !types.isHosted {
+            if cache.descriptor.failure == nil, cache.descriptor.types == types, !types.isHosted {
                 ignoredSettings.check(options, loader: loader, against: cache, logger: logger)
             }
-            cache.enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
+            cache.descriptor.enableOptions(keysAreSecret: options.keysAreSecret, throwsIfUnreachable: options.throwsIfUnreachable)
             return cache
         }
         // The new cache does not send invalidations for the values that other peers have near-cached from the cache that it replaces.
-        if hadRenewedEntries, !cache.renewsNearEntries {
+        if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()
         }
         if let replaced = options.replaces {
@@ -82,7 +82,7 @@ extension CachePeer {
                 metadata: [LogKey.cache.rawValue: "\(name)"]
             )
         }
-        if cache.copiesObjects {
+        if cache.descriptor.copiesObjects {
             logger.notice(
                 "Cached values are objects, so each read decodes a new copy; use structs, or set `sharesObjects` if they are never mutated",
                 metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "\(types.value) is or contains a class"]
@@ -98,7 +98,7 @@ extension CachePeer {
             )
         }
         if !types.isHosted {
-            engine.updater.cachesChanged(isStrict: cache.quorumSizes != nil)
+            engine.updater.cachesChanged(isStrict: cache.descriptor.quorumSizes != nil)
             CacheHosting.announce(cache)
         } else if !isPlaced(cache) {
             // Use a task, because announced caches are registered on an event loop, and the event loop must not block.
@@ -109,8 +109,9 @@ extension CachePeer {
 
     /// Whether this peer already holds the slots that the cache needs.
     private func isPlaced(_ cache: UntypedCache) -> Bool {
-        let others = engine.caches.all.filter { $0 !== cache && $0.quorumSizes == nil }.map(\.options.copies)
-        return others.isEmpty ? cache.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.options.copies)
+        let others = engine.caches.all.filter { $0 !== cache && $0.descriptor.quorumSizes == nil }.map(\.descriptor.options.copies)
+        return others.isEmpty
+            ? cache.descriptor.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.descriptor.options.copies)
     }
 
     /// Validates the options, registers the cache in the store, and returns its index there.

@@ -10,22 +10,24 @@ final class IgnoredSettingsLog: Sendable {
 
     func check(_ options: CacheOptions, loader: ErasedLoader?, against cache: UntypedCache, logger: Logger) {
         let isLookup = loader == nil && options == CacheOptions()
-        guard !isLookup, !cache.name.hasPrefix(Self.internalPrefix), let existing = cache.options as? CacheOptions else { return }
+        guard !isLookup, !cache.name.hasPrefix(Self.internalPrefix), let existing = cache.descriptor.options as? CacheOptions else {
+            return
+        }
 
         // Any registration can enable these two options, and each untyped handle has its own time to live.
         var requested = options
         requested.keysAreSecret = existing.keysAreSecret
         requested.throwsIfUnreachable = existing.throwsIfUnreachable
-        if cache.types == .untyped {
+        if cache.descriptor.types == .untyped {
             requested.ttl = existing.ttl
         }
-        let isLoaderIgnored = loader != nil && loader?.batchSize != cache.loader?.batchSize
+        let isLoaderIgnored = loader != nil && loader?.batchSize != cache.descriptor.loader?.batchSize
         guard requested != existing || isLoaderIgnored else { return }
         guard reportedNames.withLock({ $0.insert(cache.name).inserted }) else { return }
 
         var ignored = Self.differences(requested, existing)
         if isLoaderIgnored {
-            ignored.append(cache.loader == nil ? "loader" : "batch")
+            ignored.append(cache.descriptor.loader == nil ? "loader" : "batch")
         }
         let list = ignored.joined(separator: ", ")
         logger.warning(

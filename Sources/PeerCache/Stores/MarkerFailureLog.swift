@@ -2,10 +2,10 @@ internal import PeerCacheEngine
 
 /// Warns that a ``SessionStore`` could not store a logout's marker. It logs only once, because every logout can fail during an outage.
 final class MarkerFailureLog: Sendable {
-    private let hasWarned = Atomic(false)
+    private let throttle = LogThrottle<SingleTopic>()
 
     func warn(of error: any Error, in sessions: ByteCache) {
-        guard !hasWarned.exchange(true, ordering: .relaxed) else { return }
+        guard throttle.admits() else { return }
         let cache = sessions.cache
         cache.cluster.logger.warning(
             "Failed to store a logout marker, so a running request can restore the session; check for unreachable or overloaded peers",

@@ -20,7 +20,7 @@ public struct StoredJSON: Sendable {
         do {
             return try JSONCoding.decode(type, from: json)
         } catch {
-            cache.cache.recordDecodeFailure(error)
+            cache.cache.statistics.recordDecodeFailure(error)
             throw error
         }
     }

@@ -76,7 +76,7 @@ extension Cache where Key == String, Value == LeaseRecord {
             attemptsLeft -= 1
             do {
                 return try await PeerCacheError.converting {
-                    try await untyped.change(Array(name.utf8)) { found in
+                    try await untyped.client.change(Array(name.utf8)) { found in
                         switch try decide(found.flatMap { leaseRecord(in: $0) }) {
                         case .keep(let result):
                             (.keep, result)
@@ -100,7 +100,7 @@ extension Cache where Key == String, Value == LeaseRecord {
         do {
             return try ValueCodec<LeaseRecord>.json.decode(found.bytes)
         } catch {
-            untyped.recordDecodeFailure(error)
+            untyped.statistics.recordDecodeFailure(error)
             return nil
         }
     }

@@ -119,7 +119,7 @@ public struct Singleton: Service, Sendable {
     private var timeAlone: Int64? {
         guard !settings.requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
         // A replacement for the lost instance can store the lease if it owns the key.
-        let owner = cluster.routing.owner(records.untyped.hash(Array(name.utf8)))
+        let owner = cluster.routing.owner(records.untyped.descriptor.hash(Array(name.utf8)))
         return owner == cluster.me || owner == partner.id ? partner.unresponsiveFor : nil
     }
 

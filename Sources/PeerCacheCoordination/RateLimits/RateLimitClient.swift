@@ -32,7 +32,7 @@ struct RateLimitClient: Sendable {
         case .askOwner(let lastSeen):
             request.lastSeen = lastSeen
         }
-        let key = cache.key(withUnsafeBytes(of: id.bigEndian) { Array($0) })
+        let key = cache.descriptor.key(withUnsafeBytes(of: id.bigEndian) { Array($0) })
         let routing = cluster.routing
         let owner = routing.owner(key.hash) ?? routing.me
         if local.mayAsk(owner, placement: routing.digest, timeout: cluster.callTimeout) {
@@ -65,7 +65,7 @@ struct RateLimitClient: Sendable {
     }
 
     private func ask(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
-        try await Deadline.limit(to: cache.prepare()) {
+        try await Deadline.limit(to: cache.preconditions.prepare()) {
             if let answer = try await askOwner(key, request) {
                 return answer
             }
@@ -76,7 +76,7 @@ struct RateLimitClient: Sendable {
 
     /// Counts at an owner that runs an older version or has not created any limiter. This is just as exact, but needs two round trips.
     private func update(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
-        try await cache.change(key.bytes) { stored in
+        try await cache.client.change(key.bytes) { stored in
             let (answer, content) = RateWindow.take(request, from: stored, now: cluster.milliseconds)
             return (content.map { .write($0) } ?? .keep, answer)
         }
@@ -84,26 +84,26 @@ struct RateLimitClient: Sendable {
 
     /// Returns nil if the owner does not support the request.
     private func askOwner(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer? {
-        let client = KeyClient(cluster: cluster)
-        let strategy = PrimaryBackupCache(cache: cache)
+        let client = KeyRouter(cluster: cluster)
+        let strategy = cache.primaryBackup
         // Like a write, the request is sent again if the owner crashes before it responds. That can count one request twice, which is
         // safer than not counting it. For the same reason, a refund is not sent again.
         return try await client.run(request.isRefund ? .update : .write, key.hash) {
             step,
             routing,
-            deadline -> KeyClient.Attempt<RateLimitAnswer?> in
+            deadline -> KeyRouter.Attempt<RateLimitAnswer?> in
             guard case .send(let owner) = step, owner != routing.me else {
                 if let answer = RateLimitServer.take(request, key: key, in: cache) {
                     return .done(answer)
                 }
                 return .failed(.refused(hasSamePlacement: true), strategy.notServingError)
             }
-            let message = cache.message(.takeFromRateLimit, key: key.bytes, body: request.bytes)
+            let message = cache.descriptor.message(.takeFromRateLimit, key: key.bytes, body: request.bytes)
             let response = await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
             switch response {
             case .body(let bytes):
                 guard let answer = RateLimitAnswer(bytes) else {
-                    throw cache.error(of: .rejected(.malformed), from: owner)
+                    throw cache.descriptor.error(of: .rejected(.malformed), from: owner)
                 }
                 // Only an owner that predates refunds denies one.
                 if request.isRefund, !answer.isAllowed {

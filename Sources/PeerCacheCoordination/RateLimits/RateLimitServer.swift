@@ -34,9 +34,9 @@ final class RateLimitServer: Plugin, MetricSource {
         // A conflict means that another thread has just counted, so a few attempts are normally enough.
         for _ in 0..<100 {
             // Read the stamp before the value. The write succeeds only if the stamp is unchanged, so no concurrent request is lost.
-            let seen = VersionedValue(found: nil, latestKnownStamp: cache.knownStamp(key))
-            guard cache.replicator.admitRequest(for: key.hash, cache.cluster.routing) else { return nil }
-            let (answer, content) = RateWindow.take(request, from: cache.storedValue(key), now: cache.cluster.milliseconds)
+            let seen = VersionedValue(found: nil, latestKnownStamp: cache.entries.knownStamp(key))
+            guard cache.owner.replicator.admitRequest(for: key.hash, cache.cluster.routing) else { return nil }
+            let (answer, content) = RateWindow.take(request, from: cache.entries.storedValue(key), now: cache.cluster.milliseconds)
             guard let content else { return answer }
             switch cache.owner.writeNow(KeyOwner.Write(content: content, versionedValue: seen), to: key).step {
             case .replicate:

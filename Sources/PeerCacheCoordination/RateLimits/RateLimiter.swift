@@ -56,7 +56,7 @@ public struct RateLimiter<Key: CacheKey>: Sendable {
     }
 
     private func hash(of key: Key) -> UInt64 {
-        key.withKeyBytes { client.cache.secret.hash($0) }
+        key.withKeyBytes { client.cache.descriptor.secret.hash($0) }
     }
 
     private func request(cost: UInt64) -> RateLimitRequest {

@@ -39,7 +39,7 @@ package final class Auditor: Sendable {
     private struct State {
         var lastRoundAt: UInt64 = 0
         var isRunning = false
-        /// The cell of `recentReads` at which the next sample begins.
+        /// The cell of the sampler at which the next sample begins.
         var cursor = 0
         /// The upper half of the hash at which the sweep over an input cache continues.
         var sweepCursor: UInt32 = 0
@@ -49,8 +49,8 @@ package final class Auditor: Sendable {
         var periods: [(number: UInt64, summary: Summary)] = []
     }
 
-    /// The size of the table of recent reads, and therefore the most keys per round. It also limits the number of suspects.
-    package static let keysMax = 1024
+    /// The most keys per round. It also limits the number of suspects.
+    package static let keysMax = AuditSampler.keysMax
     /// No further keys are checked while the suspects' source values take up this many bytes.
     private static let suspectBytesMax = 4 << 20
     private static let periodMilliseconds: UInt64 = 600_000
@@ -61,25 +61,37 @@ package final class Auditor: Sendable {
     private static let retryDelay = Duration.milliseconds(1_100)
 
     private let schedule: AuditSchedule
-    /// Each cell holds the upper half of a recently read key's hash, or zero. A key overwrites any other key in its cell.
-    private let recentReads = AtomicWords(count: Auditor.keysMax)
-    /// Selects the cell of each key. It changes with every round, so that a hot key does not keep displacing the same other keys.
-    private let multiplier = Atomic<UInt32>(0x9E37_79B1)
+    private let sampler: AuditSampler
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    private let dependencyNode: DependencyGraph.Node
+    private let statistics: CacheStatistics
+    private let comparer: SourceComparer
+    private let invalidator: Invalidator
     private let state = Lock(State())
-    private let hasWarnedOfChangingSource = Atomic(false)
+    private let changingSourceLog = LogThrottle<SingleTopic>()
 
-    init(_ schedule: AuditSchedule) {
+    init(
+        schedule: AuditSchedule,
+        sampler: AuditSampler,
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        dependencyNode: DependencyGraph.Node,
+        statistics: CacheStatistics,
+        comparer: SourceComparer,
+        invalidator: Invalidator
+    ) {
         self.schedule = schedule
-    }
-
-    /// Records a read of a key that this peer owns. This takes no lock, and writes nothing if the key is already in the table.
-    package func recordRead(_ keyHash: UInt64) {
-        let hash = UInt32(keyHash >> 32)
-        let cell = recentReads.base + Int((hash &* multiplier.load(ordering: .relaxed)) >> 22)
-        let word = 1 << 32 | UInt64(hash)
-        if cell.pointee.load(ordering: .relaxed) != word {
-            cell.pointee.store(word, ordering: .relaxed)
-        }
+        self.sampler = sampler
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.dependencyNode = dependencyNode
+        self.statistics = statistics
+        self.comparer = comparer
+        self.invalidator = invalidator
     }
 
     /// Returns the results of about the hour before `now`, which is in milliseconds since 1970.
@@ -92,8 +104,8 @@ package final class Auditor: Sendable {
     }
 
     /// Starts the checks that are due, unless earlier checks are still running. Called every 100 ms.
-    func tick(_ cache: UntypedCache) {
-        let now = cache.cluster.milliseconds
+    func tick() {
+        let now = cluster.milliseconds
         let work = state.withLock { state -> (suspects: [Suspect], hashes: [UInt32], sweepCount: Int)? in
             guard !state.isRunning else { return nil }
             let suspects = Array(state.suspects.prefix { $0.dueAt <= now })
@@ -104,24 +116,24 @@ package final class Auditor: Sendable {
                 state.lastRoundAt = now
             }
             // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
-            let sweeps = isRoundDue && cache.dependencyNode.hasDependents
-            let hashes = isRoundDue ? takeSample(of: sweeps ? schedule.keys / 2 : schedule.keys, from: &state.cursor) : []
+            let sweeps = isRoundDue && dependencyNode.hasDependents
+            let hashes = isRoundDue ? sampler.takeSample(of: sweeps ? schedule.keys / 2 : schedule.keys, from: &state.cursor) : []
             state.isRunning = !suspects.isEmpty || !hashes.isEmpty || sweeps
             return state.isRunning ? (suspects, hashes, sweeps ? schedule.keys - hashes.count : 0) : nil
         }
         guard let (suspects, hashes, sweepCount) = work else { return }
-        let task = cache.cluster.tasks.start {
+        let task = cluster.tasks.start { [self] in
             for suspect in suspects {
-                await self.confirm(suspect, in: cache)
+                await self.confirm(suspect)
             }
             for hash in hashes {
-                for key in cache.store.cachedKeys(of: cache.index, hashes: hash...hash) {
-                    await self.check(cache.key(key), in: cache)
+                for key in store.cachedKeys(of: cache.index, hashes: hash...hash) {
+                    await self.check(cache.key(key))
                 }
             }
             var cursor = self.state.withLock(\.sweepCursor)
-            for key in cache.ownedKeys(upTo: sweepCount, from: &cursor) {
-                await self.check(key, in: cache)
+            for key in comparer.ownedKeys(upTo: sweepCount, from: &cursor) {
+                await self.check(key)
             }
             self.state.withLock {
                 $0.sweepCursor = cursor
@@ -133,32 +145,17 @@ package final class Auditor: Sendable {
         }
     }
 
-    private func takeSample(of count: Int, from cursor: inout Int) -> [UInt32] {
-        var hashes: [UInt32] = []
-        var seen: Set<UInt32> = []
-        for _ in 0..<Self.keysMax where hashes.count < count {
-            let word = recentReads.base[cursor].exchange(0, ordering: .relaxed)
-            let hash = UInt32(truncatingIfNeeded: word)
-            if word != 0, seen.insert(hash).inserted {
-                hashes.append(hash)
-            }
-            cursor = (cursor + 1) % Self.keysMax
-        }
-        multiplier.store(multiplier.load(ordering: .relaxed) &* 0x9E37_79B1, ordering: .relaxed)
-        return hashes
-    }
-
-    private func check(_ key: HashedKey, in cache: UntypedCache) async {
-        let placement = cache.cluster.routing.digest
+    private func check(_ key: HashedKey) async {
+        let placement = cluster.routing.digest
         let suspects = state.withLock(\.suspects)
         guard suspects.count < Self.keysMax, !suspects.contains(where: { $0.key.hash == key.hash }),
             suspects.reduce(0, { $0 + ($1.source.bytes?.capacity ?? 0) }) < Self.suspectBytesMax,
-            let entry = await cache.ownedEntry(key), let source = try? await cache.readSource(key)
+            let entry = await comparer.ownedEntry(key), let source = try? await comparer.readSource(key)
         else { return }
-        cache.counters.add(.audits)
-        let now = cache.cluster.milliseconds
+        statistics.counters.add(.audits)
+        let now = cluster.milliseconds
         updateSummary(now: now) { $0.checked += 1 }
-        guard cache.differs(entry, from: source) else { return }
+        guard comparer.differs(entry, from: source) else { return }
         let grace = schedule.grace + (cache.hasLaggingSource ? cache.options.sourceLag : .zero)
         let dueAt = now + UInt64(grace.millisecondsRoundedUp)
         enqueue(Suspect(key: key, stamp: entry.stamp, source: source, placement: placement, dueAt: dueAt))
@@ -172,18 +169,17 @@ package final class Auditor: Sendable {
         }
     }
 
-    private func confirm(_ suspect: Suspect, in cache: UntypedCache) async {
+    private func confirm(_ suspect: Suspect) async {
         let key = suspect.key
-        let cluster = cache.cluster
         // Invalidations can be delayed by a change of membership, so the grace period counts only if there was none.
         func unchangedEntry() async -> AuditedEntry? {
-            await cache.ownedEntry(key).flatMap { $0.stamp == suspect.stamp && cluster.routing.digest == suspect.placement ? $0 : nil }
+            await comparer.ownedEntry(key).flatMap { $0.stamp == suspect.stamp && cluster.routing.digest == suspect.placement ? $0 : nil }
         }
-        guard let entry = await unchangedEntry(), let source = try? await cache.readSource(key), cache.differs(entry, from: source),
+        guard let entry = await unchangedEntry(), let source = try? await comparer.readSource(key), comparer.differs(entry, from: source),
             await unchangedEntry() != nil
         else { return }
-        if !cache.differs(suspect.source, from: source) {
-            await removeStale(entry, of: key, in: cache)
+        if !comparer.differs(suspect.source, from: source) {
+            await removeStale(entry, of: key)
         } else if suspect.retriesLeft > 0 {
             var retry = suspect
             retry.source = source
@@ -191,26 +187,25 @@ package final class Auditor: Sendable {
             retry.retriesLeft -= 1
             enqueue(retry)
         } else {
-            await removeChanging(key, in: cache)
+            await removeChanging(key)
         }
     }
 
-    private func removeChanging(_ key: HashedKey, in cache: UntypedCache) async {
-        await cache.invalidate(key.bytes)
-        guard !hasWarnedOfChangingSource.exchange(true, ordering: .relaxed) else { return }
-        cache.cluster.logger.warning(
+    private func removeChanging(_ key: HashedKey) async {
+        await invalidator.invalidate(key.bytes)
+        guard changingSourceLog.admits() else { return }
+        cluster.logger.warning(
             """
             Audit removed a cached value whose source differs on every load; invalidate the key wherever its data changes, \
             or leave load times and random properties out of the value's `==`
             """,
-            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(cache.describe(key))"]
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(comparer.describe(key))"]
         )
     }
 
-    private func removeStale(_ entry: AuditedEntry, of key: HashedKey, in cache: UntypedCache) async {
-        let cluster = cache.cluster
+    private func removeStale(_ entry: AuditedEntry, of key: HashedKey) async {
         let age = cluster.ageMilliseconds(of: entry.stamp)
-        await cache.invalidate(key.bytes)
+        await invalidator.invalidate(key.bytes)
         updateSummary(now: cluster.milliseconds) {
             $0.stale = $0.stale + 1
             $0.oldestMilliseconds = max($0.oldestMilliseconds, age)
@@ -218,11 +213,11 @@ package final class Auditor: Sendable {
         cluster.logger.warning(
             "Audit removed a cached value that differed from the data source; invalidate the key wherever its data changes",
             metadata: [
-                LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(cache.describe(key))",
+                LogKey.cache.rawValue: "\(cache.name)", LogKey.key.rawValue: "\(comparer.describe(key))",
                 LogKey.reason.rawValue: "cached \(age / 1000) s ago",
             ]
         )
-        cache.counters.add(.auditStale)
+        statistics.counters.add(.auditStale)
     }
 
     private func updateSummary(now: UInt64, _ change: (inout Summary) -> Void) {

@@ -1,4 +1,7 @@
 /// Holds a peer's caches, and looks them up by name or by their index in the store.
+///
+/// The registry is the only way in which the services of the whole peer, such as the ``Replicator`` and ``PendingRemovals``, reach a
+/// cache. A cache's components use those services too, so ``close()`` must empty the registry when the peer is released.
 package final class CacheRegistry: Sendable {
     private struct State {
         var all: [UntypedCache] = []
@@ -14,13 +17,33 @@ package final class CacheRegistry: Sendable {
         var released: [ReleasedCache] = []
 
         mutating func release(_ caches: [UntypedCache]) {
-            released.removeAll { $0.cache == nil }
-            released += caches.map { ReleasedCache(cache: $0) }
+            released.removeAll { !$0.isInUse }
+            released += caches.map { ReleasedCache($0) }
         }
     }
 
+    /// A running load or a waiting update retains its queue but not the cache, so each queue is tracked separately.
     private struct ReleasedCache {
         weak var cache: UntypedCache?
+        weak var loads: SingleFlight?
+        weak var fallbackLoads: SingleFlight?
+        weak var updateQueue: UpdateQueue?
+        let isStrict: Bool
+
+        init(_ cache: UntypedCache) {
+            self.cache = cache
+            loads = cache.keyLoader.loads
+            fallbackLoads = cache.fallbackLoader.fallbackLoads
+            updateQueue = cache.owner.updateQueue
+            isStrict = cache.descriptor.isStrict
+        }
+
+        var queues: [any WaitQueue] {
+            let all: [(any WaitQueue)?] = [loads, fallbackLoads, updateQueue]
+            return all.compactMap { $0 }
+        }
+
+        var isInUse: Bool { !queues.isEmpty }
     }
 
     private let state = Lock(State())
@@ -29,15 +52,27 @@ package final class CacheRegistry: Sendable {
     package var all: [UntypedCache] { state.withLock { $0.all } }
     /// The caches by their index in the store. Use this only for lookups, because its order is not deterministic.
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
-    /// The valid caches, plus old caches that something still refers to. A replaced cache may have running loads, for example, and the
-    /// application may keep a cache after it has released the peer.
+    /// The valid caches, plus old caches that something still refers to. The application may keep a cache after it has
+    /// released the peer, for example.
     package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
+
+    /// The queues of the caches in use, plus those of replaced caches that still have running loads or waiting callers.
+    package var queuesInUse: [any WaitQueue] { state.withLock { $0.all.flatMap(\.queues) + $0.released.flatMap(\.queues) } }
+
+    /// The update queues among ``queuesInUse`` that belong to primary-backup caches.
+    var primaryBackupUpdateQueues: [UpdateQueue] {
+        state.withLock { state in
+            let current = state.all.filter { !$0.descriptor.isStrict }.map(\.owner.updateQueue)
+            let released = state.released.filter { !$0.isStrict }.compactMap(\.updateQueue)
+            return current + released
+        }
+    }
 
     package subscript(name: String) -> UntypedCache? { state.withLock { $0.byName[name] } }
 
     package subscript(name: UnsafeRawBufferPointer) -> UntypedCache? {
         let hash = publicHash(name)
-        guard let cache = state.withLock({ $0.byHash[hash] }), cache.nameBytes.elementsEqual(name) else { return nil }
+        guard let cache = state.withLock({ $0.byHash[hash] }), cache.descriptor.nameBytes.elementsEqual(name) else { return nil }
         return cache
     }
 
@@ -54,7 +89,7 @@ package final class CacheRegistry: Sendable {
     /// The fewest confirmations that any owner may have waited for. It is below the cache's own option if a deploy has raised that.
     func lowestAckedBy(of cache: UntypedCache) -> Int {
         let announced = state.withLock { $0.announcedAckedBy[cache.index] }
-        return min(cache.ackedBy, announced ?? cache.ackedBy)
+        return min(cache.descriptor.ackedBy, announced ?? cache.descriptor.ackedBy)
     }
 
     /// Returns the cache with this name if its types match, and otherwise adds a new cache. If the existing cache is untyped, or was
@@ -62,22 +97,25 @@ package final class CacheRegistry: Sendable {
     /// - Parameter make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
-            let hasSameBytes = state.byName[name]?.nameBytes.elementsEqual(name.utf8) ?? true
-            if let existing = state.byName[name], !hasSameBytes || !types.replaces(existing.types) {
-                if hasSameBytes, existing.types == types || types == .untyped {
+            let hasSameBytes = state.byName[name]?.descriptor.nameBytes.elementsEqual(name.utf8) ?? true
+            if let existing = state.byName[name], !hasSameBytes || !types.replaces(existing.descriptor.types) {
+                if hasSameBytes, existing.descriptor.types == types || types == .untyped {
                     return (existing, false)
                 }
                 let message =
                     hasSameBytes
-                    ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.types)). Use another name."
+                    ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.descriptor.types)). Use another name."
                     : "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
                 return (make(EngineError(.incompatibleCache, message)), false)
             }
             let cache = make(nil)
             if let replaced = state.byName.updateValue(cache, forKey: name) {
-                cache.enableOptions(keysAreSecret: replaced.keysAreSecret, throwsIfUnreachable: replaced.throwsIfUnreachable)
+                cache.descriptor.enableOptions(
+                    keysAreSecret: replaced.descriptor.keysAreSecret,
+                    throwsIfUnreachable: replaced.descriptor.throwsIfUnreachable
+                )
             }
-            if let failure = cache.failure {
+            if let failure = cache.descriptor.failure {
                 state.firstError = state.firstError ?? failure
                 return (cache, false)
             }

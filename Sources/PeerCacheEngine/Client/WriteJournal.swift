@@ -39,7 +39,7 @@ package final class WriteJournal: Sendable {
         state.withLock { $0.journal.keys + pendingRemovals.pendingKeys }
     }
 
-    package func record(_ key: HashedKey, of cache: UntypedCache, _ stamp: Stamp, at owner: PeerID) {
+    package func record(_ key: HashedKey, of cache: CacheDescriptor, _ stamp: Stamp, at owner: PeerID) {
         let entry = CallerJournal.Entry(cache: cache.index, key: key.bytes, stamp: stamp)
         let isRecorded = state.withLock { $0.journal.record(entry, at: owner) }
         guard !isRecorded else { return }

@@ -13,7 +13,7 @@ package final class DependencyGraph: Sendable {
         let supersededKeys = SupersededKeys()
         let loadedEntries = LoadedEntries()
         let unreadInputs = UnreadInputs()
-        let loggedWarnings = Lock<Set<DependencyWarning>>([])
+        let warningLog = LogThrottle<DependencyWarning>()
         /// Whether the cache is wrapped in a type that an application cannot list in `dependsOn`.
         let isInternal = Atomic(false)
 
@@ -92,7 +92,7 @@ package final class DependencyGraph: Sendable {
         for cache in caches.all where !cluster.lifecycle.isAlone && node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) {
             let isInput = added.contains(cache.name) || dependents(of: cache.name).contains { added.contains($0.name) }
             if isInput {
-                cache.startRemovingDerivedValues(of: .all)
+                cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
         return true
@@ -126,6 +126,6 @@ package final class DependencyGraph: Sendable {
         }
         // A test may release its standalone peer, which empties the registry, and keep using the caches.
         let found = finished.dropLast().reversed().compactMap { name in caches[name] ?? caches.inUse.last { $0.name == name } }
-        return found.filter { $0.failure == nil }
+        return found.filter { $0.descriptor.failure == nil }
     }
 }

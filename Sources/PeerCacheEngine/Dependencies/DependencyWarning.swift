@@ -5,7 +5,7 @@ enum DependencyWarning: Hashable, Sendable {
     case unreadInput(name: String)
     case tooManyBatchInputs
 
-    fileprivate var message: Logger.Message {
+    var message: Logger.Message {
         switch self {
         case .unlistedInput(let name):
             """
@@ -28,21 +28,5 @@ enum DependencyWarning: Hashable, Sendable {
             lower `batch` until one call depends on well under \(ValueTags.countMax) keys and tags, including indirect inputs
             """
         }
-    }
-}
-
-extension UntypedCache {
-    func warnOnce(_ warning: DependencyWarning) {
-        guard dependencyNode.loggedWarnings.withLock({ $0.insert(warning).inserted }) else { return }
-        cluster.logger.warning(warning.message, metadata: [LogKey.cache.rawValue: "\(name)"])
-    }
-
-    /// Warns if the current task is loading a value of a cache that could list this cache in `dependsOn`, but does not.
-    package func warnIfUnlistedInput() {
-        guard let dependent = LoadContext.current?.cache, dependent.name != name, dependent.votes == nil else { return }
-        guard !dependent.options.inputNames.contains(name) else { return }
-        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
-        guard !dependencyNode.isInternal.load(ordering: .relaxed), types != .untyped else { return }
-        dependent.warnOnce(.unlistedInput(name: name))
     }
 }

@@ -39,7 +39,7 @@ package final class InputRecorder: Sendable {
     }
 
     private let state = Lock(State())
-    fileprivate let inputNames: [String]
+    let inputNames: [String]
     package let renewal: InputRenewal?
     private let expectsReads: Bool
 
@@ -47,7 +47,7 @@ package final class InputRecorder: Sendable {
     /// room for three tags per key.
     package static let batchKeysMax = 60
 
-    fileprivate init(inputNames: [String], renewal: InputRenewal?, expectsReads: Bool) {
+    init(inputNames: [String], renewal: InputRenewal?, expectsReads: Bool) {
         self.inputNames = inputNames
         self.renewal = renewal
         self.expectsReads = expectsReads
@@ -90,10 +90,10 @@ package final class InputRecorder: Sendable {
         state.withLock { $0.limitTTL(to: limit) }
     }
 
-    fileprivate func beginRead(of cache: UntypedCache) {
+    func beginRead(of tracker: InputTracker) {
         state.withLock { state in
             state.unfinishedReads += 1
-            state.cacheNames.insert(cache.name)
+            state.cacheNames.insert(tracker.cache.name)
         }
     }
 
@@ -102,48 +102,48 @@ package final class InputRecorder: Sendable {
     }
 
     /// Ends a read of one key. `found` is `nil` if the key has no value.
-    package func endRead(of hash: UInt64, in cache: UntypedCache, _ found: FoundValue?) {
-        record(hash, in: cache, found)
+    package func endRead(of hash: UInt64, in tracker: InputTracker, _ found: FoundValue?) {
+        record(hash, in: tracker, found)
         endRead()
     }
 
-    package func record(_ hash: UInt64, in cache: UntypedCache, _ found: FoundValue?) {
+    package func record(_ hash: UInt64, in tracker: InputTracker, _ found: FoundValue?) {
         if found?.source == .fallback {
             distrust()
         }
-        record(hash, in: cache, input: found.map { Input(tags: $0.tags, ttl: $0.ttl, isExpired: $0.isExpired) })
+        record(hash, in: tracker, input: found.map { Input(tags: $0.tags, ttl: $0.ttl, isExpired: $0.isExpired) })
     }
 
     /// Records a key that the build has loaded itself, with `getOrLoad`.
-    package func record(_ hash: UInt64, in cache: UntypedCache, loaded result: ErasedLoader.Result) {
+    package func record(_ hash: UInt64, in tracker: InputTracker, loaded result: ErasedLoader.Result) {
         if !result.isStored {
             distrust()
         }
         guard result.value != nil else {
-            record(hash, in: cache, input: nil)
+            record(hash, in: tracker, input: nil)
             limitTTL(to: result.ttl)
             return
         }
-        let isExpired = result.ttl == .zero && cache.staleWindow > 0
-        record(hash, in: cache, input: Input(tags: result.tags, ttl: result.ttl, isExpired: isExpired))
+        let isExpired = result.ttl == .zero && tracker.cache.staleWindow > 0
+        record(hash, in: tracker, input: Input(tags: result.tags, ttl: result.ttl, isExpired: isExpired))
     }
 
-    private func record(_ hash: UInt64, in cache: UntypedCache, input value: Input?) {
-        let options = cache.options
+    private func record(_ hash: UInt64, in tracker: InputTracker, input value: Input?) {
+        let options = tracker.cache.options
         let absenceTTL = options.absentFor > .zero ? options.absentFor : options.ttl
         // The absence of a derived value carries neither the tags nor the TTL of its own inputs.
-        let isUnknown = value == nil && cache.dependencyNode.hasInputs
+        let isUnknown = value == nil && tracker.dependencyNode.hasInputs
         // Inheriting the input's tags covers both tag removals and indirect inputs.
-        let inherited = value?.tags.tags ?? [isUnknown ? .anyInput : .absence(cache)]
+        let inherited = value?.tags.tags ?? [isUnknown ? .anyInput : .absence(tracker.cache)]
         state.withLock { state in
-            state.cacheNames.insert(cache.name)
-            state.insert(inherited + [.input(keyHash: hash), .input(cache)])
+            state.cacheNames.insert(tracker.cache.name)
+            state.insert(inherited + [.input(keyHash: hash), .input(tracker.cache)])
             if value?.isExpired == true {
                 state.hasExpiredInput = true
             } else {
                 state.limitTTL(to: isUnknown ? .zero : value.map(\.ttl) ?? absenceTTL)
             }
-            if cache.hasLaggingSource {
+            if tracker.cache.hasLaggingSource {
                 state.sourceLag = max(state.sourceLag, options.sourceLag)
             }
         }
@@ -151,29 +151,29 @@ package final class InputRecorder: Sendable {
 
     /// Limits the TTL to that of the key's cached absence, if it has one. A read that cannot load does not receive that TTL, so this
     /// asks the key's owner.
-    func limitToCachedAbsence(of key: HashedKey, in cache: UntypedCache) async {
-        let cluster = cache.cluster
+    func limitToCachedAbsence(of key: HashedKey, in tracker: InputTracker) async {
+        let cluster = tracker.cluster
         guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else { return distrust() }
         if owner == cluster.me {
-            return limitToLocalAbsence(of: key, in: cache)
+            return limitToLocalAbsence(of: key, in: tracker)
         }
-        let message = cache.message(.fetch(allowsExpired: false, onlyIfSmall: true), key: key.bytes)
+        let message = tracker.cache.message(.fetch(allowsExpired: false, onlyIfSmall: true), key: key.bytes)
         guard case .absent(_, _, let ttl) = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
         else { return distrust() }
         limitTTL(to: ttl.map(Duration.init(milliseconds:)))
     }
 
-    package func limitToLocalAbsence(of key: HashedKey, in cache: UntypedCache) {
-        limitTTL(to: cache.cachedAbsenceTTL(key).map(Duration.init(milliseconds:)))
+    package func limitToLocalAbsence(of key: HashedKey, in tracker: InputTracker) {
+        limitTTL(to: tracker.entries.cachedAbsenceTTL(key).map(Duration.init(milliseconds:)))
     }
 
     /// Adds the recorded inputs to the result of a load in the dependent cache.
     /// - Parameter old: The previous value, if the loader has received it.
-    package func apply(to result: inout ErasedLoader.Result, of key: HashedKey, in cache: UntypedCache, old: FoundValue?) {
+    package func apply(to result: inout ErasedLoader.Result, of key: HashedKey, in tracker: InputTracker, old: FoundValue?) {
         var inputs = state.withLock(\.self)
         if expectsReads, !inputs.cacheNames.isEmpty {
-            for name in cache.dependencyNode.unreadInputs.recordBuild(reading: inputs.cacheNames, of: inputNames) {
-                cache.warnOnce(.unreadInput(name: name))
+            for name in tracker.dependencyNode.unreadInputs.recordBuild(reading: inputs.cacheNames, of: inputNames) {
+                tracker.warnOnce(.unreadInput(name: name))
             }
         }
         // The loader may have reused any part of the old value. If refreshes add up to too many tags, `.anyInput` replaces them.
@@ -187,11 +187,11 @@ package final class InputRecorder: Sendable {
         if inputs.tags.isEmpty {
             guard expectsReads, result.value != nil, result.isStored else { return }
             // The loader may have read its inputs in a task that has not inherited this recorder.
-            cache.warnOnce(.noRecordedInputs)
+            tracker.warnOnce(.noRecordedInputs)
             inputs.tags = [.anyInput]
         }
-        if inputs.hasOverflowed, cache.loader?.batcher != nil {
-            cache.warnOnce(.tooManyBatchInputs)
+        if inputs.hasOverflowed, tracker.cache.loader?.batcher != nil {
+            tracker.warnOnce(.tooManyBatchInputs)
         }
         // An absence cannot carry tags, so it is not cached.
         guard result.value != nil else {
@@ -200,7 +200,7 @@ package final class InputRecorder: Sendable {
         }
         // A value that was built from an expired input has expired too. It is stored only if `softTimeout` can serve it, because readers
         // would otherwise receive an ever older value.
-        let servesExpiredValues = cache.staleWindow > 0 && cache.options.softTimeout != nil
+        let servesExpiredValues = tracker.cache.staleWindow > 0 && tracker.cache.options.softTimeout != nil
         if inputs.ttl == .zero || (inputs.hasExpiredInput && !servesExpiredValues) {
             result.isStored = false
         }
@@ -213,71 +213,17 @@ package final class InputRecorder: Sendable {
             result.tags = all == .tooMany ? ValueTags(own + [.anyInput]) : all
         }
         // Shortly after a change in another region, an input may come from a database that has not received that change yet.
-        let lagStart = cache.cluster.now.clock - UInt64(inputs.sourceLag.millisecondsRoundedUp) << 16
-        if inputs.sourceLag > .zero, cache.store.tagLog.isRemoved(result.tags, in: cache.index, clock: lagStart) {
+        let lagStart = tracker.cluster.now.clock - UInt64(inputs.sourceLag.millisecondsRoundedUp) << 16
+        if inputs.sourceLag > .zero, tracker.entries.store.tagLog.isRemoved(result.tags, in: tracker.cache.index, clock: lagStart) {
             inputs.limitTTL(to: inputs.sourceLag)
         }
         guard let limit = inputs.ttl else { return }
         // A TTL of zero also reaches readers on other peers, so it limits the values that they derive from this one.
-        result.ttl = min(cache.ttl(result.ttl, key.hash) ?? limit, limit)
+        result.ttl = min(tracker.entries.ttl(result.ttl, key.hash) ?? limit, limit)
     }
 }
 
 extension FoundValue {
     /// Whether a load may reuse this value. If the value was built from inputs that expire, a reused part would outlive them.
     package var isReusable: Bool { !tags.tags.contains(.expiringInput) }
-}
-
-extension UntypedCache {
-    /// Returns a recorder for a load of this cache, or `nil` if the cache has no inputs.
-    /// - Parameters:
-    ///   - expectsReads: Whether a load without recorded reads is assumed to have lost its context. That does not hold for a response
-    ///     cache, whose handlers often read no input.
-    ///   - renewal: Selects the inputs that are reloaded first.
-    package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder? {
-        guard dependencyNode.hasInputs, !options.inputNames.isEmpty else { return nil }
-        return InputRecorder(inputNames: options.inputNames, renewal: renewal, expectsReads: expectsReads)
-    }
-
-    /// The recorder of the current task's load, if this cache is one of that load's inputs.
-    @inline(__always)
-    package var activeRecorder: InputRecorder? {
-        dependencyNode.hasDependents ? LoadContext.current?.inputs.flatMap { $0.inputNames.contains(name) ? $0 : nil } : nil
-    }
-
-    /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.
-    @inline(__always)
-    package func beginRecordedRead() -> InputRecorder? {
-        guard let recorder = activeRecorder else {
-            warnIfUnlistedInput()
-            return nil
-        }
-        recorder.beginRead(of: self)
-        return recorder
-    }
-
-    /// Returns the outcome of a read that has found no value. A value that is being built from the absence must not outlive it.
-    package func absentOutcome(ttlMilliseconds: UInt64?) -> ReadOutcome {
-        activeRecorder?.limitTTL(to: ttlMilliseconds.map(Duration.init(milliseconds:)))
-        return .found(nil)
-    }
-
-    /// Calls the cache's loader, and records its inputs.
-    func callLoader(
-        _ loader: ErasedLoader,
-        for key: HashedKey,
-        old: FoundValue?,
-        renewal: InputRenewal? = nil
-    ) async throws -> ErasedLoader.Result? {
-        try await cluster.traceLoad(cache: name) {
-            guard let recorder = makeInputRecorder(renewal: renewal) else {
-                return try await loader.load(key.bytes, old)
-            }
-            let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder, cache: self)
-            let old = old?.isReusable == true ? old : nil
-            guard var result = try await context.run({ try await loader.load(key.bytes, old) }) else { return nil }
-            recorder.apply(to: &result, of: key, in: self, old: old)
-            return result
-        }
-    }
 }

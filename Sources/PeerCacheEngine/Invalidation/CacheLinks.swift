@@ -37,8 +37,8 @@ package final class CacheLinks: Sendable {
         state.withLock { $0.links[name]?.replacedName }
     }
 
-    /// Returns the other caches that an invalidation of `cache` must reach.
-    func beginInvalidation(of cache: UntypedCache) -> [UntypedCache] {
+    /// Returns the invalidators of the other caches that an invalidation of `cache` must reach.
+    func beginInvalidation(of cache: CacheDescriptor) -> [Invalidator] {
         activateLinks()
         let names = state.withLock { state -> [String] in
             state.invalidated.insert(cache.index)
@@ -46,14 +46,15 @@ package final class CacheLinks: Sendable {
                 name == cache.name ? link.replacedName : link.replacedName == cache.name ? name : nil
             }
         }
-        return names.compactMap { caches[$0] }
+        return names.compactMap { caches[$0]?.invalidator }
     }
 
     /// Activates each link for which this peer knows both caches. Called every 100 ms, and before each invalidation. If one cache had
     /// invalidations in this process before the link was active, the other cache has missed them. The other cache is therefore emptied.
     func activateLinks() {
         for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
-            guard let new = caches[name], let old = caches[link.replacedName], new.failure == nil, old.failure == nil else { continue }
+            guard let new = caches[name], let old = caches[link.replacedName], new.descriptor.failure == nil, old.descriptor.failure == nil
+            else { continue }
             let invalidated = state.withLock { state -> Set<CacheIndex> in
                 guard state.links[name]?.isActive == false else { return [] }
                 state.links[name]?.isActive = true
@@ -65,23 +66,6 @@ package final class CacheLinks: Sendable {
             if invalidated.contains(new.index) {
                 pendingRemovals.enqueue(.cache(old.index))
             }
-        }
-    }
-}
-
-extension UntypedCache {
-    /// Runs an invalidation on this cache and, concurrently, on the caches that are linked to it.
-    /// - Throws: The first error, after the invalidation has ended for all caches.
-    package func invalidateWithLinkedCaches(_ invalidate: @escaping @Sendable (UntypedCache) async throws -> Void) async throws {
-        let linked = failure == nil ? links.beginInvalidation(of: self) : []
-        if linked.isEmpty {
-            return try await invalidate(self)
-        }
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            for cache in [self] + linked {
-                group.addTask { try await invalidate(cache) }
-            }
-            try await group.waitForAll()
         }
     }
 }

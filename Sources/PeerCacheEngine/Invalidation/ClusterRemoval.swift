@@ -24,7 +24,7 @@ struct ClusterRemoval: Sendable {
 
     /// The cluster to remove from. It is either the cache's own cluster or the cluster of another region.
     let cluster: Cluster
-    let cache: UntypedCache
+    let cache: CacheDescriptor
     /// The deadline for all rounds, in monotonic nanoseconds.
     let deadline: Int64
     let applyLocally: @Sendable (Attempt) async -> Void
@@ -35,7 +35,7 @@ struct ClusterRemoval: Sendable {
     /// - Throws: `.indeterminate` if a member has not acknowledged the removal by the deadline.
     func run() async throws -> Stamp {
         if cluster.isObserver, cluster.routing.placement.members.isEmpty {
-            throw KeyClient(cluster: cluster).noOwnerError
+            throw KeyRouter(cluster: cluster).noOwnerError
         }
         let hasAllClocks = await readClocks()
         var rounds = RemovalRounds(stamp: cluster.makeStamp(above: .zero), hasAllClocks: hasAllClocks)
@@ -97,42 +97,5 @@ struct ClusterRemoval: Sendable {
             }
             return succeeded
         }
-    }
-}
-
-extension UntypedCache {
-    /// Clears the cache on all members, and then notifies the other regions.
-    /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
-    package func removeAll(until deadline: Int64? = nil) async throws {
-        let removal = ClusterRemoval(cluster: cluster, cache: self, deadline: deadline ?? cluster.removalDeadline) { attempt in
-            self.clearLocally(upTo: attempt.stamp)
-            await self.clearBackingStore(upTo: attempt.stamp)
-        } send: { attempt, member in
-            await attempt.send(
-                self.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))),
-                to: member.id,
-                in: self.cluster
-            )
-        }
-        try await changing(.all, until: removal.deadline) {
-            let stamp = try await removal.run()
-            for observer in observers {
-                observer.removed(tags: nil, from: self, upTo: stamp, isRelayed: false)
-            }
-        }
-    }
-
-    /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
-    func clearLocally(upTo stamp: Stamp) {
-        store.raiseClearWatermark(index, to: stamp)
-        near.raiseClearWatermark(index.value, to: stamp)
-        if renewsNearEntries {
-            coherence.bulkInvalidations.withLock { $0.recordClear(of: nameBytes, through: stamp.clock) }
-        }
-    }
-
-    package func clearBackingStore(upTo stamp: Stamp) async {
-        guard let backingStore else { return }
-        await withCheckedContinuation { continuation in backingStore.clear(index, upTo: stamp) { continuation.resume() } }
     }
 }

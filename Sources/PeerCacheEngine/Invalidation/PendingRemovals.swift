@@ -90,7 +90,7 @@ package final class PendingRemovals: Sendable {
     var queueLength: Int { state.withLock { $0.next.count + $0.queued.count } }
 
     /// Returns whether the key's invalidation is pending. If it is, values from other peers may be stale.
-    package func covers(_ key: HashedKey, of cache: UntypedCache) -> Bool {
+    package func covers(_ key: HashedKey, of cache: CacheDescriptor) -> Bool {
         if isIdle {
             return false
         }
@@ -158,7 +158,7 @@ package final class PendingRemovals: Sendable {
         let cachesByIndex = caches.byIndex
         for item in Array(state.items.keys) {
             guard case .older(let key, _) = item else { continue }
-            if let cache = cachesByIndex[key.cache], recent.entry(for: cache.hash(key.bytes)) != nil {
+            if let cache = cachesByIndex[key.cache], recent.entry(for: cache.descriptor.hash(key.bytes)) != nil {
                 continue
             }
             drop(item, &state)
@@ -203,7 +203,7 @@ package final class PendingRemovals: Sendable {
 
     /// Drops a key's pending invalidation, because a later write has replaced the value.
     /// - Parameter lastNumber: The sequence number from before the write. An invalidation with a higher number stays pending.
-    package func discard(_ key: HashedKey, of cache: UntypedCache, upTo lastNumber: UInt64) {
+    package func discard(_ key: HashedKey, of cache: CacheDescriptor, upTo lastNumber: UInt64) {
         // In a versioned cache, the write may have lost against a higher version and left the old value in place.
         if isIdle || cache.types.isVersioned {
             return
@@ -293,7 +293,7 @@ package final class PendingRemovals: Sendable {
     /// Retries a batch of a cache's pending tags. A tag stays pending if it is invalidated again during the retry.
     private func removeTags(of cache: UntypedCache) async throws {
         let batch = state.withLock { Array(($0.tags[cache.index] ?? [:]).prefix(Self.tagsPerRetry)) }
-        try await cache.removeAll(tagged: batch.map(\.key), until: cluster.removalDeadline)
+        try await cache.invalidator.removeAll(tagged: batch.map(\.key), until: cluster.removalDeadline)
         change { state in
             for (tag, number) in batch where state.tags[cache.index]?[tag] == number {
                 state.tags[cache.index]?[tag] = nil
@@ -316,23 +316,23 @@ package final class PendingRemovals: Sendable {
         do {
             switch item {
             case .key(let key):
-                let key = cache.key(key.bytes)
+                let key = cache.descriptor.key(key.bytes)
                 let placement = cluster.routing.digest
-                try await cache.changing(.keys([key.hash])) {
+                try await cache.derivedValues.changing(.keys([key.hash])) {
                     let removal = try await cache.consistency.write(.tombstone(), to: key)
-                    cache.noteInvalidation(of: key, at: removal.stamp, under: placement)
+                    cache.invalidator.noteInvalidation(of: key, at: removal.stamp, under: placement)
                 }
             case .older(let key, let stamp):
                 do {
                     // The old value was readable again until now, so other values may have been derived from it.
-                    let key = cache.key(key.bytes)
-                    _ = try await cache.changing(.keys([key.hash])) {
-                        try await PrimaryBackupCache(cache: cache).write(.tombstone(), to: key, olderThan: stamp)
+                    let key = cache.descriptor.key(key.bytes)
+                    _ = try await cache.derivedValues.changing(.keys([key.hash])) {
+                        try await cache.primaryBackup.write(.tombstone(), to: key, olderThan: stamp)
                     }
                     // The owner waits for no replica here, but a takeover relies on replicas having every removal of such a cache.
                     // An invalidated key waits for the replicas too, because its fence can end with the replay.
-                    if cache.ackedBy > 1 || recent.entry(for: key.hash) != nil {
-                        guard await cache.confirmRemovalAtReplicas(of: key, at: stamp.predecessor) else { return false }
+                    if cache.descriptor.ackedBy > 1 || recent.entry(for: key.hash) != nil {
+                        guard await cache.invalidator.confirmRemovalAtReplicas(of: key, at: stamp.predecessor) else { return false }
                     }
                 } catch let error as any CodedError where error.kind == .incompatibleCache {
                     return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
@@ -342,7 +342,7 @@ package final class PendingRemovals: Sendable {
             case .tags:
                 try await removeTags(of: cache)
             case .cache:
-                try await cache.removeAll()
+                try await cache.invalidator.removeAll()
             }
             return true
         } catch {

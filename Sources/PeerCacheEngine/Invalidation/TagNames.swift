@@ -19,9 +19,7 @@ package struct TagNames: Sendable {
     }
 }
 
-extension UntypedCache {
-    package var tagNames: TagNames { TagNames(cache: name, secret: secret) }
-
+extension CacheDescriptor {
     /// Returns the tags of a value that the application writes, or throws if there are too many.
     package func tagsToWrite(_ names: [String]) throws -> ValueTags {
         let tags = tagNames.tags(names)
@@ -32,13 +30,5 @@ extension UntypedCache {
             )
         }
         return tags
-    }
-
-    func warnOfTooManyTags() {
-        guard !hasWarnedOfTags.exchange(true, ordering: .relaxed) else { return }
-        cluster.logger.warning(
-            "A loaded value has too many tags and was not stored. Replace some of its tags with a common tag.",
-            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.reason.rawValue: "the limit is \(ValueTags.countMax) tags"]
-        )
     }
 }

@@ -56,7 +56,7 @@ final class TagRemovalForwarder: Sendable {
 
     /// Forwards newly applied removals to the connected peers that the caller did not contact.
     /// - Parameter recipients: The origin tags of the peers that the caller contacted.
-    func forward(_ records: [TagRemovalRecord], of cache: UntypedCache, except recipients: [UInt32]) {
+    func forward(_ records: [TagRemovalRecord], of cache: CacheDescriptor, except recipients: [UInt32]) {
         let recipients = Set(recipients)
         let log = store.tagLog
         let latest = records.lazy.map(\.clock).max() ?? 0
@@ -114,7 +114,7 @@ final class TagRemovalForwarder: Sendable {
         // that members may send to it.
         let recent = Self.clock(connection.record.started, minusMilliseconds: ByteStore.tombstoneMilliseconds)
         let recordsByCache = store.tagLog.records(since: absence?.since ?? recent)
-        for cache in caches.all {
+        for cache in caches.all.map(\.descriptor) {
             var records = recordsByCache[cache.index] ?? []
             if let discarded = absence?.discardedThrough[cache.index] {
                 records.append(TagRemovalRecord(tag: .wildcard, clock: discarded))
@@ -130,7 +130,7 @@ final class TagRemovalForwarder: Sendable {
     }
 
     /// Queues records without waiting for an answer. Returns false if the connection's queue is full.
-    private func post(_ records: [TagRemovalRecord], of cache: UntypedCache, to connection: PeerConnection) -> Bool {
+    private func post(_ records: [TagRemovalRecord], of cache: CacheDescriptor, to connection: PeerConnection) -> Bool {
         records.slices(of: WireTagRemovals.countMax).allSatisfy { batch in
             connection.post(cache.message(.removeTags(RemovalScope()), body: WireTagRemovals(records: Array(batch)).bytes))
         }

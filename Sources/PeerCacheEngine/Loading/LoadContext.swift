@@ -11,8 +11,8 @@ package final class LoadContext: Sendable {
     package let privateLoads: PrivateLoads?
     /// Records the reads of a dependent cache's loader. It is `nil` for other loaders.
     package let inputs: InputRecorder?
-    /// The cache whose value is being loaded. It is `nil` for audits and for `Everywhere` values.
-    package let cache: UntypedCache?
+    /// The tracker of the cache whose value is being loaded. It is `nil` for audits and for `Everywhere` values.
+    package let tracker: InputTracker?
     private let hasEnded = Atomic(false)
 
     @TaskLocal private static var inherited: LoadContext?
@@ -24,13 +24,13 @@ package final class LoadContext: Sendable {
         batcher: ObjectIdentifier? = nil,
         privateLoads: PrivateLoads? = nil,
         inputs: InputRecorder? = nil,
-        cache: UntypedCache? = nil
+        tracker: InputTracker? = nil
     ) {
         self.depth = depth
         self.batcher = batcher
         self.privateLoads = privateLoads
         self.inputs = inputs
-        self.cache = cache
+        self.tracker = tracker
     }
 
     /// The context of the loader that started the current task or runs in it. It is `nil` after that loader has returned.

@@ -29,7 +29,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     private let counters: Unmanaged<StripedCounters<CacheCounter>.Storage>
     private let secret: UnsafeRawPointer
     private let cache: UInt16
-    private let untyped: Unmanaged<UntypedCache>
+    private let nearCache: Unmanaged<NearEntries>
     /// A copy of ``NearSampler/threshold``.
     private let sampleThreshold: UInt64
     /// Whether the near cache is enabled and stores decoded values.
@@ -38,14 +38,14 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     @usableFromInline package let storesEncodedValues: Bool
 
     package init(_ untyped: UntypedCache) {
-        store = .passUnretained(untyped.near)
-        counters = .passUnretained(untyped.counters.storage)
-        secret = untyped.secret.address
+        store = .passUnretained(untyped.nearCache.near)
+        counters = .passUnretained(untyped.statistics.counters.storage)
+        secret = untyped.descriptor.secret.address
         cache = untyped.index.value
-        storesDecodedValues = untyped.usesNear && !untyped.copiesObjects
-        storesEncodedValues = untyped.usesNear && untyped.copiesObjects
-        self.untyped = .passUnretained(untyped)
-        sampleThreshold = untyped.sampler.threshold
+        storesDecodedValues = untyped.descriptor.usesNear && !untyped.descriptor.copiesObjects
+        storesEncodedValues = untyped.descriptor.usesNear && untyped.descriptor.copiesObjects
+        nearCache = .passUnretained(untyped.nearCache)
+        sampleThreshold = untyped.nearCache.sampler.threshold
     }
 
     /// A near-cache entry that is protected from being freed until it is passed to `leave`.
@@ -78,7 +78,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
         // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
         let scrambled = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) } &* 0x9E37_79B9_7F4A_7C15
         if scrambled <= sampleThreshold {
-            untyped._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) }
+            nearCache._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) }
         }
         return hit
     }
@@ -86,7 +86,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// Extends an expired entry, and looks it up again. The second lookup notices an invalidation that has arrived in the meantime.
     @inline(never)
     private func extendAndEnter(_ key: KeyView) -> Hit? {
-        untyped._withUnsafeGuaranteedRef { $0.nearRenewer.extend(key, in: $0) } ? enter(key.bytes, mayExtend: false) : nil
+        nearCache._withUnsafeGuaranteedRef { $0.extend(key) } ? enter(key.bytes, mayExtend: false) : nil
     }
 
     @usableFromInline

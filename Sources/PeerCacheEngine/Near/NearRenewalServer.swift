@@ -28,29 +28,13 @@ struct NearRenewalServer: Sendable {
         for reads in reads {
             guard let cache = reads.cache.withUnsafeBytes({ caches[$0] }) else { continue }
             reads.forEach { key, clock in
-                let key = KeyView(bytes: key, hash: cache.secret.hash(key))
-                if cache.renewsNearEntries, cache.owner.touch(key, routing)?.clock == clock {
+                let key = KeyView(bytes: key, hash: cache.descriptor.secret.hash(key))
+                if cache.descriptor.renewsNearEntries, cache.owner.touch(key, routing)?.clock == clock {
                     coherence.keepTracking(key.hash)
                 } else {
                     coherence.invalidate(key.hash, through: clock, at: reader)
                 }
             }
         }
-    }
-}
-
-extension KeyOwner {
-    /// Counts a read of a value without copying it. Returns the value's stamp, or `nil` if this peer does not serve a fresh value.
-    fileprivate func touch(_ key: KeyView, _ routing: Routing) -> Stamp? {
-        let outcome = read(key.hash, routing) {
-            var found: EntryInfo?
-            _ = cache.visitStored(key, upTo: 0) { info, _ in found = info }
-            return found
-        }
-        guard case .found(let info) = outcome else { return nil }
-        if cache.isRefreshDue(key.hash, info) {
-            cache.refresh(HashedKey(bytes: Array(key.bytes), hash: key.hash), above: info.stamp)
-        }
-        return info.stamp
     }
 }

@@ -7,28 +7,30 @@ package final class NearRenewer: Sendable {
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let coherence: NearCoherence
+    private let replicator: Replicator
     private let server: NearRenewalServer
     private let leases = Lock<[PeerID: NearLease]>([:])
 
-    init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, server: NearRenewalServer) {
+    init(cluster: Cluster, caches: CacheRegistry, coherence: NearCoherence, replicator: Replicator, server: NearRenewalServer) {
         self.cluster = cluster
         self.caches = caches
         self.coherence = coherence
+        self.replicator = replicator
         self.server = server
     }
 
     /// Handles a read of an expired entry, and returns whether the entry has been extended.
-    func extend(_ key: KeyView, in cache: UntypedCache) -> Bool {
+    func extend(_ key: KeyView, in cache: CacheDescriptor) -> Bool {
         let routing = cluster.routing
         let now = ClusterClock.monotonicMilliseconds
         guard let owner = routing.owner(key.hash) else { return false }
-        return cache.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, nowMilliseconds: now) { clock in
+        return coherence.near.extend(hash: key.hash, cache: cache.index.value, key: key.bytes, nowMilliseconds: now) { clock in
             let confirmedAt = leases.withLock { leases in
                 leases[owner, default: NearLease()].recordRead(of: key.bytes, in: cache.nameBytes, clock: clock, now: now)
                 return leases[owner]?.confirmedAt ?? 0
             }
             // An owner invalidates its own entries directly, so it needs no confirmation as long as it is certain to be the owner.
-            let isOwner = owner == routing.me && cache.replicator.acceptsWrites(key.hash)
+            let isOwner = owner == routing.me && replicator.acceptsWrites(key.hash)
             return (isOwner ? now : confirmedAt) + cache.nearMilliseconds
         }
     }
@@ -40,7 +42,7 @@ package final class NearRenewer: Sendable {
         }
         // With three renewals per `nearFor`, one can fail without any entry expiring. The interval is shortened by half a tick, so that a
         // tick that comes slightly early does not delay the renewal until the next one.
-        let nearFor = caches.all.filter(\.renewsNearEntries).reduce(900) { min($0, $1.nearMilliseconds) }
+        let nearFor = caches.all.filter(\.descriptor.renewsNearEntries).reduce(900) { min($0, $1.descriptor.nearMilliseconds) }
         let routing = cluster.routing
         let now = ClusterClock.monotonicMilliseconds
         let interval = max(nearFor / 3, 50) - 50
@@ -97,12 +99,12 @@ package final class NearRenewer: Sendable {
             guard let cache = removals.cache.withUnsafeBytes({ caches[$0] }) else { continue }
             let latest = Stamp(clock: removals.tags.reduce(removals.clearedThrough) { max($0, $1.clock) }, origin: 0)
             guard cluster.clock.accepts(latest) else { return .failed }
-            cache.near.raiseClearWatermark(cache.index.value, to: Stamp(clock: removals.clearedThrough, origin: 0))
+            coherence.near.raiseClearWatermark(cache.index.value, to: Stamp(clock: removals.clearedThrough, origin: 0))
             if !removals.tags.isEmpty {
                 removeTags(removals.tags, in: cache)
             }
             if removals.isIncomplete {
-                cache.near.markPossiblyStale(cache: cache.index.value)
+                coherence.near.markPossiblyStale(cache: cache.index.value)
             }
         }
         return .confirmed(position: confirmation.position)
@@ -110,14 +112,14 @@ package final class NearRenewer: Sendable {
 
     /// Applies the tag removals that this peer has missed. They also affect the values that it owns, so its own readers must learn of them.
     private func removeTags(_ records: [TagRemovalRecord], in cache: UntypedCache) {
-        let log = cache.store.tagLog
+        let log = cache.entries.store.tagLog
         let discardedClock = log.discardedClock(in: cache.index)
         let missed = records.filter { !log.isRemoved(ValueTags([$0.tag]), in: cache.index, clock: $0.clock) }
         // A record that the log may have discarded is not passed on. It could otherwise circulate between the peers forever.
-        cache.store.removeTags(missed.filter { $0.clock <= discardedClock }, in: cache.index)
+        cache.entries.store.removeTags(missed.filter { $0.clock <= discardedClock }, in: cache.index)
         let new = missed.filter { $0.clock > discardedClock }
         if !new.isEmpty {
-            cache.removeLocally(new)
+            cache.bulkRemover.removeLocally(new)
         }
     }
 

@@ -58,7 +58,7 @@ package final class PlacementGate: Sendable {
         var nextCheck = closedAt
         while !Task.isCancelled {
             // Do not wait for locks in strict caches. Their quorum writes cannot finish until the peers have adopted the placement.
-            let queues = caches.inUse.filter { $0.votes == nil && $0.updateQueue.hasLocksExactly }.map(\.updateQueue)
+            let queues = caches.primaryBackupUpdateQueues.filter(\.hasLocksExactly)
             if queues.isEmpty {
                 return
             }

@@ -5,7 +5,7 @@
 /// * A ``KeyLock`` belongs to a transaction. It blocks updates and plain writes. It also blocks reads, unless the lock is read-only.
 ///
 /// While nothing is queued, each check costs one atomic load.
-package final class UpdateQueue: Sendable {
+package final class UpdateQueue: WaitQueue {
     private struct Holder {
         /// The number of the update lock, or the token of the key lock.
         let token: UInt64

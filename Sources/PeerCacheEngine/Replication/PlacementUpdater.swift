@@ -90,11 +90,11 @@ package final class PlacementUpdater: Sendable {
 
     private func input(_ routing: Routing) -> ReplicaMachine.Input {
         let caches = caches.all
-        var copies = Set(caches.filter { $0.quorumSizes == nil }.map(\.options.copies))
+        var copies = Set(caches.filter { $0.descriptor.quorumSizes == nil }.map(\.descriptor.options.copies))
         if copies.isEmpty {
             copies = [Self.defaultCopies]
         }
-        let voters = caches.compactMap { $0.quorumSizes?.copies }.max() ?? 0
+        let voters = caches.compactMap { $0.descriptor.quorumSizes?.copies }.max() ?? 0
         return .placement(routing.placement, present: routing.reachableMembers, copies: copies.sorted(), voters: voters)
     }
 

@@ -36,7 +36,7 @@ extension Replicator {
     /// Applies a `removeAll` that another peer has reported, in case this peer missed it.
     package func clear(_ cacheName: UnsafeRawBufferPointer, upTo watermark: Stamp) {
         if cluster.clock.accepts(watermark), let cache = caches[cacheName] {
-            cache.clearLocally(upTo: watermark)
+            cache.bulkRemover.clearLocally(upTo: watermark)
         }
     }
 
@@ -44,12 +44,12 @@ extension Replicator {
         let caches = caches.all.map {
             SlotExchange.Cache(
                 index: $0.index,
-                name: $0.nameBytes,
-                copies: $0.options.copies,
+                name: $0.descriptor.nameBytes,
+                copies: $0.descriptor.options.copies,
                 ackedBy: self.caches.lowestAckedBy(of: $0),
-                quorumSizes: $0.quorumSizes,
-                isReloadable: $0.isReloadable,
-                secret: $0.secret
+                quorumSizes: $0.descriptor.quorumSizes,
+                isReloadable: $0.sourceLoader.isReloadable,
+                secret: $0.descriptor.secret
             )
         }
         let routing = cluster.routing
@@ -91,7 +91,7 @@ extension Replicator {
         merged.forEach(coherence.repaired)  // Large values have only arrived now.
         if !merged.isEmpty {
             for cache in caches.all {
-                cache.startRemovingDerivedValues(of: .all)
+                cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
         return isComplete ? .pulled(slots: result.slots, next: result.next, bytes: result.bytes) : .none
@@ -122,22 +122,22 @@ extension Replicator {
         let stamp = deferred.stamp
         let version = deferred.version
         guard let cache = caches.byIndex[key.cache] else { return 0 }
-        let hashedKey = cache.key(key.bytes)
+        let hashedKey = cache.descriptor.key(key.bytes)
         let hash = hashedKey.hash
-        var fetched = UntypedCache.Fetched.unknown
+        var fetched = FetchResult.unknown
         // Retry, because a request can time out behind many other large values.
         for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
-            fetched = await cache.fetch(hashedKey, from: other, timeout: Self.requestTimeout, orExpired: true)
+            fetched = await cluster.fetch(hashedKey, of: cache.descriptor, from: other, timeout: Self.requestTimeout, orExpired: true)
             guard case .unknown = fetched else { break }
             guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
         }
-        if case .found(let found) = fetched, (cache.version(of: found), found.stamp) >= (version, stamp) {
-            let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.ttl(of: found)
-            cache.applyReplicated(found, as: hashedKey, ttl: ttl)
+        if case .found(let found) = fetched, (cache.descriptor.version(of: found), found.stamp) >= (version, stamp) {
+            let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.entries.ttl(of: found)
+            cache.entries.applyReplicated(found, as: hashedKey, ttl: ttl)
             return found.bytes.readableBytes
         }
         // The other peer may have crashed before it acknowledged this value, so keep the older one. The caller retries otherwise.
-        if case .unknown = fetched, cache.quorumSizes == nil {
+        if case .unknown = fetched, cache.descriptor.quorumSizes == nil {
             return nil
         }
         // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the other peer did not respond,
@@ -148,15 +148,15 @@ extension Replicator {
             } else {
                 stamp
             }
-        store.raiseWatermark(for: cache.id(hash), to: watermark)
+        store.raiseWatermark(for: cache.descriptor.id(hash), to: watermark)
         key.bytes.withUnsafeBytes { bytes in
-            guard store.wouldAccept(cache.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
-            _ = store.drop(cache.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
+            guard store.wouldAccept(cache.descriptor.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
+            _ = store.drop(cache.descriptor.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
         }
         if case .unknown = fetched {
             return nil
         }
-        store.recordFailedTransfer(of: cache.id(hash), now: cluster.clock.tick())
+        store.recordFailedTransfer(of: cache.descriptor.id(hash), now: cluster.clock.tick())
         return 0
     }
 
@@ -203,7 +203,9 @@ extension Replicator {
         let result = batch.withUnsafeReadableBytes { bytes in
             slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
-                let isSent = connection.post(cache.message(.replicate(info.stamp), key: Array(key), content: Content(info, value)))
+                let isSent = connection.post(
+                    cache.descriptor.message(.replicate(info.stamp), key: Array(key), content: Content(info, value))
+                )
                 cluster.counters.add(isSent ? .entriesShipped : .copiesDropped)
                 allSent = allSent && isSent
             }

@@ -197,8 +197,8 @@ package final class Replicator: Sendable {
         if effects.isEmpty {
             return
         }
-        let caches = caches.all.filter { $0.quorumSizes == nil }.map {
-            (index: $0.index, copies: $0.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
+        let caches = caches.all.filter { $0.descriptor.quorumSizes == nil }.map {
+            (index: $0.index, copies: $0.descriptor.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
         }
         let indices = caches.map(\.index)
         var lostSlots: [Slot] = []
@@ -279,10 +279,10 @@ package final class Replicator: Sendable {
     func sendRecentReads() {
         let routing = cluster.routing
         let caches = caches.byIndex
-        for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.options.copies ?? 1 }) {
+        for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.descriptor.options.copies ?? 1 }) {
             guard let cache = caches[notice.cache], let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled
             else { continue }
-            connection.post(cache.message(.reportReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
+            connection.post(cache.descriptor.message(.reportReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
         }
     }
 }

@@ -12,7 +12,7 @@ package final class RemoteCallers: Sendable {
     private static let maxOffloadedPerPeer = 256
 
     private struct Load {
-        let cache: UntypedCache
+        let loader: KeyLoader
         var waiter: WaiterID
     }
 
@@ -23,7 +23,7 @@ package final class RemoteCallers: Sendable {
 
     /// A load lease that a remote caller holds.
     private struct Lease {
-        let cache: UntypedCache
+        let loader: KeyLoader
         /// The ID of the request for which the lease was granted.
         let request: UInt64
     }
@@ -58,8 +58,8 @@ package final class RemoteCallers: Sendable {
 
     /// The work of each connection. The key is the connection object, because connection IDs are reused when the peer's ID changes.
     private let callers = Lock<[ObjectIdentifier: Caller]>([:])
-    /// The caches that have already caused a warning because they are unknown or incompatible. Each is stored as a hash of its name.
-    private let warnedCaches = Lock<Set<UInt64>>([])
+    /// Admits one warning for each cache that is unknown or incompatible. The topic is a hash of the cache's name.
+    private let warningLog = LogThrottle<UInt64>(topicsMax: RemoteCallers.maxWarnedCaches)
     private static let maxWarnedCaches = 64
 
     private let cluster: Cluster
@@ -81,7 +81,8 @@ package final class RemoteCallers: Sendable {
             return nil
         }
         // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
-        guard cache.acceptsFingerprint(types: message.fingerprint), !(isForOwner && message.fingerprint == 0 && cache.types.isVersioned)
+        guard cache.descriptor.acceptsFingerprint(types: message.fingerprint),
+            !(isForOwner && message.fingerprint == 0 && cache.descriptor.types.isVersioned)
         else {
             warn(of: message, "Another peer uses different types for a cache; rename the new cache and set its `replaces`")
             message.reply.reject(.incompatible)
@@ -125,31 +126,30 @@ package final class RemoteCallers: Sendable {
 
     // MARK: Loads
 
-    /// Joins a load on behalf of a remote caller. `known` is the latest stamp that the caller knows for the key.
+    /// Joins a load on behalf of a remote caller.
     package func joinLoad(
         _ key: HashedKey,
-        of cache: UntypedCache,
-        known: Stamp = .zero,
+        of loader: KeyLoader,
         for reply: Reply,
-        callerCanLoad: Bool = false,
+        intent: ReadIntent = .get,
         _ completion: @escaping SingleFlight.Waiter
     ) {
-        trackLoad(of: cache, for: reply, completion: completion) { waiter in
-            cache.joinLoad(key, known: known, callerCanLoad: callerCanLoad, waiter: waiter)
+        trackLoad(of: loader, for: reply, completion: completion) { waiter in
+            loader.joinLoad(key, intent: intent, waiter: waiter)
         }
     }
 
     /// Tracks a remote caller's wait for a load, and the lease that the caller may be granted.
     /// - Parameter join: Registers the waiter and returns its ID.
     func trackLoad(
-        of cache: UntypedCache,
+        of loader: KeyLoader,
         for reply: Reply,
         completion: @escaping SingleFlight.Waiter,
         join: (@escaping SingleFlight.Waiter) -> WaiterID
     ) {
         let connection = ObjectIdentifier(reply.connection)
         let request = reply.id
-        guard let ticket = addWaiter(cache, for: reply) else {
+        guard let ticket = addWaiter(loader, for: reply) else {
             return completion(.refused)
         }
         let waiter = join { result in
@@ -157,13 +157,16 @@ package final class RemoteCallers: Sendable {
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
                 callers[connection]?.removeWaiter(request, ticket)
                 if isRegistered, case .lease(let lease) = result {
-                    callers[connection]?.leases[LeaseID(cache: cache.index, number: lease.number)] = Lease(cache: cache, request: request)
+                    callers[connection]?.leases[LeaseID(cache: loader.cache.index, number: lease.number)] = Lease(
+                        loader: loader,
+                        request: request
+                    )
                 }
                 return isRegistered
             }
             // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
             if !isRegistered, case .lease(let lease) = result {
-                return cache.loads.abandon(lease.number)
+                return loader.loads.abandon(lease.number)
             }
             completion(result)
         }
@@ -174,14 +177,14 @@ package final class RemoteCallers: Sendable {
         }
         // The request was completed or cancelled before the waiter's ID could be recorded.
         if !isRegistered {
-            cache.loads.abandon(waiter, releasesLease: false)
+            loader.loads.abandon(waiter, releasesLease: false)
         }
     }
 
     /// Registers a request whose loads will run in a task. Returns a ticket, or `nil` if too many keys are waiting. Call this on the
     /// connection's event loop, before starting the task. Otherwise, a cancellation could arrive before the request is registered.
-    package func addWaiter(_ cache: UntypedCache, for reply: Reply) -> UInt64? {
-        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(Load(cache: cache, waiter: 0), reply.id) ?? nil }
+    package func addWaiter(_ loader: KeyLoader, for reply: Reply) -> UInt64? {
+        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(Load(loader: loader, waiter: 0), reply.id) ?? nil }
     }
 
     /// Returns whether the caller is still waiting, meaning that it has not cancelled the request or disconnected.
@@ -195,21 +198,21 @@ package final class RemoteCallers: Sendable {
 
     private func abandon(_ loads: [UInt64: Load]?) {
         for (_, load) in loads?.sorted(by: { $0.key < $1.key }) ?? [] {
-            load.cache.loads.abandon(load.waiter)
+            load.loader.loads.abandon(load.waiter)
         }
     }
 
     private func abandon(_ leases: [LeaseID: Lease]) {
         for (id, lease) in leases.sorted(by: { $0.key.number < $1.key.number }) {
-            lease.cache.loads.abandon(id.number)
+            lease.loader.loads.abandon(id.number)
         }
     }
 
     /// Removes a lease that a caller has ended, or returns `nil` if the connection has no such lease.
-    /// - Returns: The ``SingleFlight`` that granted the lease. It differs from `cache.loads` if the cache was re-registered meanwhile.
-    func removeLease(_ number: UInt64, of cache: UntypedCache, _ connection: PeerConnection) -> SingleFlight? {
-        let id = LeaseID(cache: cache.index, number: number)
-        return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.cache.loads
+    /// - Returns: The ``SingleFlight`` that granted the lease. If the cache was re-registered meanwhile, it belongs to the old cache.
+    func removeLease(_ number: UInt64, of cache: CacheIndex, _ connection: PeerConnection) -> SingleFlight? {
+        let id = LeaseID(cache: cache, number: number)
+        return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.loader.loads
     }
 
     // MARK: Limits and rejections
@@ -217,7 +220,7 @@ package final class RemoteCallers: Sendable {
     /// Logs a warning once per cache name, for up to ``maxWarnedCaches`` names. Such warnings are expected while a deploy adds a cache.
     private func warn(of request: IncomingMessage, _ message: Logger.Message) {
         let connection = request.reply.connection
-        guard warnedCaches.withLock({ $0.count < Self.maxWarnedCaches && $0.insert(publicHash(request.cache)).inserted }) else { return }
+        guard warningLog.admits(publicHash(request.cache)) else { return }
         cluster.logger.warning(
             message,
             metadata: [

@@ -16,11 +16,11 @@ struct RemovalServer: Sendable {
             return reply.reject(.clockSkew)
         }
         if let cache {
-            cache.clearLocally(upTo: stamp)
+            cache.bulkRemover.clearLocally(upTo: stamp)
             relay(tags: nil, in: cache, upTo: stamp, scope, reply)
         }
         let response = acknowledgement(under: scope.placement)
-        guard case .ok = response, let cache, let store = cache.backingStore else {
+        guard case .ok = response, let cache, let store = cache.owner.backingStore else {
             return reply.send(response)
         }
         store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
@@ -45,8 +45,8 @@ struct RemovalServer: Sendable {
         }
         let apply = { @Sendable [self] in
             if let cache {
-                cache.removeLocally(removals.records)
-                tagForwarder.forward(removals.records, of: cache, except: removals.recipients)
+                cache.bulkRemover.removeLocally(removals.records)
+                tagForwarder.forward(removals.records, of: cache.descriptor, except: removals.recipients)
                 relay(tags: removals.records.map(\.tag), in: cache, upTo: latest, scope, reply)
             }
             reply.send(acknowledgement(under: scope.placement))
@@ -59,12 +59,12 @@ struct RemovalServer: Sendable {
     }
 
     private func applyForwarded(_ records: [TagRemovalRecord], to cache: UntypedCache) {
-        cache.removeLocally(records.filter { $0.tag != .wildcard })
+        cache.bulkRemover.removeLocally(records.filter { $0.tag != .wildcard })
         guard let missed = records.first(where: { $0.tag == .wildcard }) else { return }
         store.removeAllTaggedValues(in: cache.index, through: missed.clock)
-        cache.near.markPossiblyStale(cache: cache.index.value)
-        if cache.renewsNearEntries {
-            cache.coherence.invalidateAll()
+        cache.nearCache.near.markPossiblyStale(cache: cache.index.value)
+        if cache.descriptor.renewsNearEntries {
+            cache.nearCache.coherence.invalidateAll()
         }
     }
 
@@ -74,11 +74,11 @@ struct RemovalServer: Sendable {
     /// member to apply the removal is sure to start after all old inputs are gone.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         if scope.isFromRegion {
-            return cache.startRemovingDerivedValues(of: tags.map { .tags($0) } ?? .all)
+            return cache.derivedValues.startRemovingDerivedValues(of: tags.map { .tags($0) } ?? .all)
         }
         guard reply.connection.role == .observer else { return }
-        for observer in cache.observers {
-            observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: true)
+        for observer in cache.owner.observers {
+            observer.removed(tags: tags, from: cache.descriptor, upTo: stamp, isRelayed: true)
         }
     }
 

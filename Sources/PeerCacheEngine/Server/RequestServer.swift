@@ -57,16 +57,20 @@ final class RequestServer: MessageHandler {
             }
         case .replicate(let stamp):
             if let request = request(isForOwner: false) {
-                request.cache.owner.applyAsReplica(request, stamp)
+                request.cache.replicaServer.applyAsReplica(request, stamp)
             }
         case .endLease(let lease, let replaced, let outcome):
-            request(isForOwner: false)?.endLease(lease, replacing: replaced, outcome)
+            if let request = request(isForOwner: false) {
+                request.cache.loadServer.endLease(request, number: lease, replacing: replaced, outcome)
+            }
         case .inspect:
             if let request = request(isForOwner: false) {
-                reply.send(.inspected(request.cache.inspect(request.key)))
+                reply.send(.inspected(request.cache.statistics.inspect(request.key)))
             }
         case .listKeys(let placement):
-            request(isForOwner: true)?.listKeys(under: placement)
+            if let request = request(isForOwner: true) {
+                request.cache.keyLister.serve(request, under: placement)
+            }
         case .clear(let stamp, let scope):
             removals.clear(message, upTo: stamp, scope)
         case .removeTags(let scope):
@@ -83,7 +87,7 @@ final class RequestServer: MessageHandler {
             nearRenewals.serve(message)
         case .reportReads:
             if let cache = caches[message.cache] {
-                cache.store.noteReads(message.body, in: cache.index)
+                cache.entries.store.noteReads(message.body, in: cache.index)
             }
             reply.send(.ok)
         default:
@@ -94,27 +98,28 @@ final class RequestServer: MessageHandler {
     }
 
     private static func serve(_ request: CacheRequest) {
-        let owner = request.cache.owner
+        let cache = request.cache
+        let owner = cache.ownerServer
         switch request.message.request {
         // A strict cache can receive this request during a deploy, from a peer on which the cache is still primary-backup.
         case .removeOlder(let stamp):
             owner.serveRemoval(request, olderThan: stamp)
         case .getReplacement(let stamp, let loader):
-            request.serveReplacement(of: stamp, loadedBy: loader)
+            cache.loadServer.serveReplacement(request, of: stamp, loadedBy: loader)
         case .reload(let stamp, let callerCanLoad):
-            request.serveReload(replacing: stamp, callerCanLoad: callerCanLoad)
-        case _ where request.cache.votes != nil:
-            request.cache.votes?.serve(request)
+            cache.loadServer.serveReload(request, replacing: stamp, intent: callerCanLoad ? .getOrLoad : .get)
+        case _ where cache.descriptor.isStrict:
+            cache.votes?.serve(request)
         case .get(let loader, _, let usesNear):
             owner.serveGet(request, loadedBy: loader, usesNear: usesNear)
         case .getMany(let usesNear):
             owner.serveGetMany(request, usesNear: usesNear)
         case .getFromReplica(let allowsExpired):
-            owner.serveAsReplica(request, allowsExpired: allowsExpired)
+            cache.replicaServer.serveAsReplica(request, allowsExpired: allowsExpired)
         case .fetch(let allowsExpired, let onlyIfSmall):
-            request.cache.counters.add(.served)
-            if !request.respondWithStoredValue(orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) {
-                request.respondWithMiss()
+            cache.statistics.counters.add(.served)
+            if !cache.responder.respondWithStoredValue(to: request, orExpired: allowsExpired, onlyIfSmall: onlyIfSmall) {
+                cache.responder.respondWithMiss(to: request)
             }
         case .write(let start, let fence, let usesNear):
             owner.serveWrite(request, start: start, fence: fence, usesNear: usesNear)
@@ -129,7 +134,7 @@ final class RequestServer: MessageHandler {
                 preserving: preserved
             )
         case .releaseUpdateLock(let lockToken):
-            request.cache.updateQueue.release(request.key.bytes, lockToken)
+            cache.owner.updateQueue.release(request.key.bytes, lockToken)
         default:
             request.reply.reject(.incompatible)
         }

@@ -25,9 +25,9 @@ import Testing
         let peer = try CachePeer.alone()
         let records = peer.leaseCache("peercache.claims").untyped
         let garbage = try ValueCodec<Int>.json.encode(1)
-        _ = try await records.set(garbage, ttl: nil, under: records.key(Array("report".utf8)))
+        _ = try await records.client.set(garbage, ttl: nil, under: records.descriptor.key(Array("report".utf8)))
         #expect(try await peer.claim("report", for: .hours(1)))
-        #expect(records.counters.value(.decodeFailures) == 1)
+        #expect(records.statistics.counters.value(.decodeFailures) == 1)
     }
 
     @Test func invalidArgumentsThrow() async throws {
@@ -120,7 +120,7 @@ import Testing
             try await ClusterClock.sleep(for: .milliseconds(1500))
             try await cluster.resume(peers[1])
             #expect(try await isGranted)
-            #expect(peers[0].engine.caches["peercache.claims"]?.errors.value(.indeterminate) == 1)
+            #expect(peers[0].engine.caches["peercache.claims"]?.statistics.errors.value(.indeterminate) == 1)
             #expect(try await !peers[1].claim(name, for: .hours(1)))
         }
     }

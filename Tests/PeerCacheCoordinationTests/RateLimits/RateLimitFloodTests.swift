@@ -16,9 +16,9 @@ import Testing
     /// Asks the owner for a key's count, as an instance that has never seen the key would.
     private func storedCount(of account: String, at peer: CachePeer) throws -> UInt64? {
         let cache = try #require(peer.engine.caches["peercache.limit.logins"])
-        let hash = account.withKeyBytes { cache.secret.hash($0) }
+        let hash = account.withKeyBytes { cache.descriptor.secret.hash($0) }
         let request = RateLimitRequest(limit: 5, period: 3_600_000, cost: 0)
-        return RateLimitServer.take(request, key: cache.key(hash.keyBytes), in: cache)?.count
+        return RateLimitServer.take(request, key: cache.descriptor.key(hash.keyBytes), in: cache)?.count
     }
 
     @Test func blockedKeyThatKeepsTryingOutlastsAFloodOfOtherKeys() async throws {
@@ -44,8 +44,8 @@ import Testing
             #expect(await logins(peers[0]).allowed(account, of: used) == used)
             cluster.clock.advance(by: .seconds(30))
             let counts = try #require(peers[2].engine.caches["peercache.limit.logins"])
-            let hash = account.withKeyBytes { counts.secret.hash($0) }
-            _ = try await counts.remove(counts.key(hash.keyBytes))
+            let hash = account.withKeyBytes { counts.descriptor.secret.hash($0) }
+            _ = try await counts.client.remove(counts.descriptor.key(hash.keyBytes))
             try await outlastRememberedDenials()
             #expect(await logins(peers[1]).take(account, cost: 0).remaining == 5)
             #expect(await logins(peers[0]).allowed(account, of: 10) == 5 - used)

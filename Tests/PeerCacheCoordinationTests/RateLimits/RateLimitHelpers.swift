@@ -12,7 +12,7 @@ func logins(_ peer: CachePeer, limit: Int = 5, per period: Duration = .minutes(1
 func key(ownedBy owner: CachePeer) throws -> String {
     let cache = try #require(owner.engine.caches["peercache.limit.logins"])
     let key = (0..<1000).lazy.map { "client \($0)" }.first { key in
-        owner.owns(key.withKeyBytes { cache.secret.hash($0) }.keyBytes, of: cache.name)
+        owner.owns(key.withKeyBytes { cache.descriptor.secret.hash($0) }.keyBytes, of: cache.name)
     }
     return try #require(key)
 }

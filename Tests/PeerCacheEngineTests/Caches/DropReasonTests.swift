@@ -13,8 +13,8 @@ import Testing
             try await caches[0].set(key, "row")
             #expect(try await caches[0].explain(key).dropReason == nil)
             for cache in caches {
-                let slot = Slot(hash: cache.untyped.hash(key.keyBytes))
-                cache.untyped.store.release(slot) { _ in true }
+                let slot = Slot(hash: cache.untyped.descriptor.hash(key.keyBytes))
+                cache.untyped.entries.store.release(slot) { _ in true }
             }
             for cache in caches {
                 let explanation = try await cache.explain(key)

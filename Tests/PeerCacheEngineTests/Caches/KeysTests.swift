@@ -84,16 +84,20 @@ import PeerCacheTestTraits
             let untyped = caches[0].untyped
             let stamp = untyped.cluster.makeStamp(above: .zero)
             func voters(of key: Int) -> [UntypedCache] {
-                let voters = untyped.cluster.table.routing.replicas(untyped.hash(key.keyBytes), copies: 3)
+                let voters = untyped.cluster.table.routing.replicas(untyped.descriptor.hash(key.keyBytes), copies: 3)
                 return voters.compactMap { voter in caches.first { $0.untyped.cluster.me == voter }?.untyped }
             }
             for voter in voters(of: 299).prefix(2) {
-                voter.key(299.keyBytes).withView { #expect(voter.apply(.tombstone(version: nil), to: $0, stamp: stamp) == .stored) }
+                voter.descriptor.key(299.keyBytes).withView {
+                    #expect(voter.entries.apply(.tombstone(version: nil), to: $0, stamp: stamp) == .stored)
+                }
             }
             let value = Array("v".utf8)
             for voter in voters(of: 300).suffix(2) {
-                voter.key(300.keyBytes).withView { key in
-                    value.withUnsafeBytes { #expect(voter.apply(.value($0, ttl: nil, .explicit), to: key, stamp: stamp) == .stored) }
+                voter.descriptor.key(300.keyBytes).withView { key in
+                    value.withUnsafeBytes {
+                        #expect(voter.entries.apply(.value($0, ttl: nil, .explicit), to: key, stamp: stamp) == .stored)
+                    }
                 }
             }
             for cache in caches {

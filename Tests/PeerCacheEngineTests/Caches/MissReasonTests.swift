@@ -17,13 +17,13 @@ import PeerCacheTestTraits
         keys: Range<Int>,
         sourceLocation: SourceLocation = #_sourceLocation
     ) async throws {
-        let before = cache.untyped.counters.value(reason.wire.counter)
-        let misses = cache.untyped.counters.misses
+        let before = cache.untyped.statistics.counters.value(reason.wire.counter)
+        let misses = cache.untyped.statistics.counters.misses
         for key in keys {
             _ = try await cache.get(key)
         }
-        let counted = cache.untyped.counters.value(reason.wire.counter) - before
-        #expect(counted == cache.untyped.counters.misses - misses, "\(reason)", sourceLocation: sourceLocation)
+        let counted = cache.untyped.statistics.counters.value(reason.wire.counter) - before
+        #expect(counted == cache.untyped.statistics.counters.misses - misses, "\(reason)", sourceLocation: sourceLocation)
         #expect(counted > 0, "\(reason)", sourceLocation: sourceLocation)
     }
 
@@ -117,10 +117,10 @@ import PeerCacheTestTraits
                 #expect(try await bare[0].get(key) == nil)
                 #expect(try await loaded[0].get(key) == "\(key)")
             }
-            #expect(plain[0].untyped.counters.value(.missedNeverHeld) == 50)
-            #expect(bare[0].untyped.counters.misses == 50)
-            #expect(bare[0].untyped.counters.value(.missedLost) == 0)
-            #expect(loaded[0].untyped.counters.value(.missedLost) == 0)
+            #expect(plain[0].untyped.statistics.counters.value(.missedNeverHeld) == 50)
+            #expect(bare[0].untyped.statistics.counters.misses == 50)
+            #expect(bare[0].untyped.statistics.counters.value(.missedLost) == 0)
+            #expect(loaded[0].untyped.statistics.counters.value(.missedLost) == 0)
         }
     }
 
@@ -139,8 +139,8 @@ import PeerCacheTestTraits
             for key in 0..<100 {
                 #expect(try await caches[0].getOrLoad(key) { nil } == nil)
             }
-            #expect(caches[0].untyped.counters.value(.missedRemoved) == 100)
-            #expect(caches[0].untyped.counters.misses == 100)
+            #expect(caches[0].untyped.statistics.counters.value(.missedRemoved) == 100)
+            #expect(caches[0].untyped.statistics.counters.misses == 100)
             var lost: [Int] = []
             for key in 100..<200 where try await caches[0].explain(key).owner == cluster.peers[2].id {
                 lost.append(key)
@@ -151,7 +151,7 @@ import PeerCacheTestTraits
             for key in lost {
                 #expect(try await caches[0].getOrLoad(key) { "y" } == "y")
             }
-            #expect(caches[0].untyped.counters.value(.missedLost) == UInt64(lost.count))
+            #expect(caches[0].untyped.statistics.counters.value(.missedLost) == UInt64(lost.count))
         }
     }
 }

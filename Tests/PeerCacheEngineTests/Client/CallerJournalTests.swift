@@ -155,7 +155,7 @@ import PeerCacheTestTraits
                     peers.allSatisfy { $0.snapshot().memberCount == 3 && $0.snapshot().slotsUnsettled == 0 }
                 }
                 let routing = peers[0].cluster.table.routing
-                let hash = { caches[0].untyped.hash($0.keyBytes) } as (Int) -> UInt64
+                let hash = { caches[0].untyped.descriptor.hash($0.keyBytes) } as (Int) -> UInt64
                 let unresponsiveKey = try #require((0..<1_000).first { routing.owner(hash($0)) == unresponsive.id })
                 // The unresponsive peer is not a replica of these keys.
                 let otherKeys = (0..<1_000).filter { routing.replicas(hash($0), copies: 2) == [peers[1].cluster.me, peers[0].cluster.me] }

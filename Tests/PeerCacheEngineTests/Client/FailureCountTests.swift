@@ -14,8 +14,8 @@ import PeerCacheTestTraits
 
     private func errors(_ cache: Cache<some Any, some Any>) -> [Kind: UInt64] {
         var counts: [Kind: UInt64] = [:]
-        for kind in Kind.allCases where cache.untyped.errors.value(kind) > 0 {
-            counts[kind] = cache.untyped.errors.value(kind)
+        for kind in Kind.allCases where cache.untyped.statistics.errors.value(kind) > 0 {
+            counts[kind] = cache.untyped.statistics.errors.value(kind)
         }
         return counts
     }
@@ -51,7 +51,11 @@ import PeerCacheTestTraits
             #expect(errors(caches[1]) == [:], "errors are counted only at the caller")
             let page = String(buffer: MetricsPage.text(peers[0].statistics))
             for (code, count) in ["loadFailed": 21, "keyTooLong": 5, "overloaded": 0] {
-                #expect(page.contains("peercache_operation_errors_total{\(cache.untyped.metrics.labels.text),code=\"\(code)\"} \(count)\n"))
+                #expect(
+                    page.contains(
+                        "peercache_operation_errors_total{\(cache.untyped.statistics.metrics.labels.text),code=\"\(code)\"} \(count)\n"
+                    )
+                )
             }
         }
     }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
             let owner = cluster.peers[0].cluster
             let replica = cluster.peers[1].cluster
             let rows = Self.rows(cluster.peers[1])
-            let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.untyped.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { owner.table.routing.isOwned(rows.untyped.descriptor.hash($0.keyBytes)) })
             let current = try #require(owner.directory.connection(to: replica.me))
             // This connection never sends anything.
             let replaced = PeerConnection(

@@ -37,7 +37,9 @@ import PeerCacheTestTraits
                     peer.cluster.table.routing.placement.members.count == 2 && peer.readiness.isReady
                 }
                 func key(of cache: Cache<Int, String>, isOwn: Bool) throws -> Int {
-                    try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) == isOwn })
+                    try #require(
+                        (0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) == isOwn }
+                    )
                 }
                 let session = try key(of: sessions, isOwn: false)
                 let page = try key(of: pages, isOwn: false)
@@ -82,7 +84,7 @@ import PeerCacheTestTraits
             let options = CacheOptions(throwsIfUnreachable: true)
             _ = ByteCache(cluster.peers[1], "sessions", options: options)
             try await eventually("the cache is announced") { cluster.peers[0].engine.caches["sessions"] != nil }
-            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.throwsIfUnreachable)
+            #expect(ByteCache(cluster.peers[0], "sessions", options: options).cache.descriptor.throwsIfUnreachable)
         }
     }
 

@@ -188,13 +188,13 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peers[0], weight: 1) { replica, _ in
                 let cluster = peers[0].cluster
                 let cache = peers[0].cache("c", key: Int.self, value: String.self, options: .init(copies: 3, ackedBy: 2, nearFor: .zero))
-                let owned = (0..<100).filter { cluster.table.routing.owner(cache.untyped.hash($0.keyBytes)) == cluster.me }
+                let owned = (0..<100).filter { cluster.table.routing.owner(cache.untyped.descriptor.hash($0.keyBytes)) == cluster.me }
                 let key = try #require(owned.first)
-                let hashed = cache.untyped.key(key.keyBytes)
+                let hashed = cache.untyped.descriptor.key(key.keyBytes)
                 try await expectError(.indeterminate) { try await cache.set(key, "v") }
-                #expect(cache.untyped.storedValue(hashed) != nil)
+                #expect(cache.untyped.entries.storedValue(hashed) != nil)
                 try await expectError(.indeterminate) { try await cache.remove(key) }
-                #expect(cache.untyped.storedValue(hashed) == nil)
+                #expect(cache.untyped.entries.storedValue(hashed) == nil)
                 try await eventually("the replica receives both writes") { replica.count(of: .replicate) == 2 }
             }
         }

@@ -277,7 +277,7 @@ import PeerCacheTestTraits
         try await withShops { cluster, shops in
             let lists = try await lists(cluster, shops)
             let products = shops[0].products
-            let key = products.untyped.key(1.keyBytes)
+            let key = products.untyped.descriptor.key(1.keyBytes)
             try await products.set(1, "new")
             let stale = FoundValue(
                 bytes: .init(string: "stale"),
@@ -285,7 +285,7 @@ import PeerCacheTestTraits
                 ttlMilliseconds: nil,
                 source: .peer
             )
-            _ = products.value(of: stale, key, token: products.untyped.nearToken(key.hash))
+            _ = products.value(of: stale, key, token: products.untyped.nearCache.nearToken(key.hash))
             try await products.expect(1, "stale")
             #expect(try await lists[0].getOrLoad(1) { try await products.get(1) } == "new")
         }
@@ -329,7 +329,7 @@ import PeerCacheTestTraits
             await shop.products.invalidate(1)
         }
         await task.value
-        try await eventually("no removal is pending") { shop.products.untyped.pendingRemovals.isIdle }
+        try await eventually("no removal is pending") { shop.products.untyped.fences.pendingRemovals.isIdle }
         try await shop.pages.expect(1, "[(new)]")
     }
 
@@ -679,9 +679,10 @@ import PeerCacheTestTraits
         try await withShops { cluster, shops in
             let products = shops[0].products.untyped
             let paused = cluster.peers[2]
-            let keys = (0..<400).filter { products.cluster.routing.owner(products.hash($0.keyBytes)) == paused.cluster.me }.prefix(2)
+            let keys = (0..<400).filter { products.cluster.routing.owner(products.descriptor.hash($0.keyBytes)) == paused.cluster.me }
+                .prefix(2)
             let lists = try await lists(cluster, shops)
-            let own = (0..<400).filter { products.cluster.routing.isOwned(lists[0].untyped.hash($0.keyBytes)) }
+            let own = (0..<400).filter { products.cluster.routing.isOwned(lists[0].untyped.descriptor.hash($0.keyBytes)) }
             try await shops[1].products.expect(keys[0], "old")
             try await cluster.pause(paused)
             try await withThrowingTaskGroup(of: Void.self) { group in

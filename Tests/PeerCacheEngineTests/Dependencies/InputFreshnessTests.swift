@@ -25,7 +25,7 @@ import Testing
     }
 
     private static func key(of cache: Strings, ownedBy owner: CachePeer) throws -> Int {
-        try #require((0..<400).first { owner.cluster.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
+        try #require((0..<400).first { owner.cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) })
     }
 
     enum InputRead: CaseIterable {
@@ -98,7 +98,7 @@ import Testing
             try await eventually("the peer is declared dead", seconds: 30) { peers[0].cluster.routing.view?.placed.count == 2 }
             try await ClusterClock.sleep(for: .seconds(3))
             let owned = (0..<400).first { key in
-                [products, pages].allSatisfy { peers[2].cluster.routing.isOwned($0.untyped.hash(key.keyBytes)) }
+                [products, pages].allSatisfy { peers[2].cluster.routing.isOwned($0.untyped.descriptor.hash(key.keyBytes)) }
             }
             let key = try #require(owned)
             async let first = (startsWithInput ? products : pages).get(key)
@@ -137,7 +137,7 @@ import Testing
         #expect(try await pages.getIfPresent(1) == "old")
         rows.set(0, "new")
         clock.advance(by: .seconds(61))
-        #expect(pages.untyped.storedValue(pages.untyped.key(1.keyBytes), orExpired: true)?.ttlMilliseconds == 0)
+        #expect(pages.untyped.entries.storedValue(pages.untyped.descriptor.key(1.keyBytes), orExpired: true)?.ttlMilliseconds == 0)
         #expect(try await read() == "new")
     }
 

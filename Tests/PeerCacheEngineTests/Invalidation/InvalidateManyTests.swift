@@ -67,7 +67,7 @@ import Testing
                 }
                 group.addTask { await caches[0].invalidateAll() }
             }
-            let pending = caches[0].untyped.pendingRemovals
+            let pending = caches[0].untyped.fences.pendingRemovals
             #expect(!pending.isIdle)
             for key in Self.keys {
                 try await caches[0].expect(key, "new")
@@ -88,11 +88,11 @@ import Testing
                 try await ClusterClock.sleep(for: .seconds(2))
                 return "row"
             }
-            let key = cache.untyped.key(Int(1).keyBytes)
-            async let earlier = cache.untyped.loadLocally(key)
+            let key = cache.untyped.descriptor.key(Int(1).keyBytes)
+            async let earlier = cache.untyped.fallbackLoader.loadLocally(key)
             try await eventually("the first load has started") { loads.withLock { $0 } == 1 }
             await cache.invalidateAll()
-            _ = try await cache.untyped.loadLocally(key)
+            _ = try await cache.untyped.fallbackLoader.loadLocally(key)
             _ = try await earlier
         }
         let loadCount = loads.withLock { $0 }

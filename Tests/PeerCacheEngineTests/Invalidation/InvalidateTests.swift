@@ -83,15 +83,15 @@ import PeerCacheTestTraits
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
-                caches: untyped.replicator.caches,
-                lease: untyped.replicator.lease,
+                caches: untyped.owner.replicator.caches,
+                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
             for key in 0..<1_000 {
-                invalidations.enqueue(.key(OwnedKey(untyped.key(key.keyBytes), of: untyped)))
+                invalidations.enqueue(.key(OwnedKey(untyped.descriptor.key(key.keyBytes), of: untyped.descriptor)))
             }
             #expect(invalidations.pendingCount < 100)
-            #expect(invalidations.covers(untyped.key(1.keyBytes), of: untyped))
+            #expect(invalidations.covers(untyped.descriptor.key(1.keyBytes), of: untyped.descriptor))
             #expect(await invalidations.drain(within: .seconds(20)))
             #expect(try await cache.get(1) == nil)
         }
@@ -104,15 +104,15 @@ import PeerCacheTestTraits
             try await cache.set(1, "old")
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
-                caches: untyped.replicator.caches,
-                lease: untyped.replicator.lease,
+                caches: untyped.owner.replicator.caches,
+                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
-            invalidations.enqueue(.key(OwnedKey(untyped.key(1.keyBytes), of: untyped)))
-            let rewritten = untyped.key(2.keyBytes)
+            invalidations.enqueue(.key(OwnedKey(untyped.descriptor.key(1.keyBytes), of: untyped.descriptor)))
+            let rewritten = untyped.descriptor.key(2.keyBytes)
             for _ in 0..<1_000 {
-                invalidations.enqueue(.key(OwnedKey(rewritten, of: untyped)))
-                invalidations.discard(rewritten, of: untyped, upTo: invalidations.sequenceNumber)
+                invalidations.enqueue(.key(OwnedKey(rewritten, of: untyped.descriptor)))
+                invalidations.discard(rewritten, of: untyped.descriptor, upTo: invalidations.sequenceNumber)
             }
             #expect(invalidations.queueLength < 10)
             #expect(await invalidations.drain(within: .seconds(20)))
@@ -147,19 +147,19 @@ import PeerCacheTestTraits
         try await withTestCluster(1) { cluster in
             let cache = cluster.peers[0].cache("c", key: Int.self, value: String.self)
             let untyped = cache.untyped
-            let key = untyped.key(1.keyBytes)
+            let key = untyped.descriptor.key(1.keyBytes)
             let invalidations = PendingRemovals(
                 cluster: untyped.cluster,
-                caches: untyped.replicator.caches,
-                lease: untyped.replicator.lease,
+                caches: untyped.owner.replicator.caches,
+                lease: untyped.owner.replicator.lease,
                 bytesMax: 10_000
             )
-            invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
+            invalidations.enqueue(.key(OwnedKey(key, of: untyped.descriptor)))
             let mark = invalidations.sequenceNumber
-            invalidations.enqueue(.key(OwnedKey(key, of: untyped)))
-            invalidations.discard(key, of: untyped, upTo: mark)
-            #expect(invalidations.covers(key, of: untyped))
-            invalidations.discard(key, of: untyped, upTo: invalidations.sequenceNumber)
+            invalidations.enqueue(.key(OwnedKey(key, of: untyped.descriptor)))
+            invalidations.discard(key, of: untyped.descriptor, upTo: mark)
+            #expect(invalidations.covers(key, of: untyped.descriptor))
+            invalidations.discard(key, of: untyped.descriptor, upTo: invalidations.sequenceNumber)
             #expect(invalidations.isIdle)
         }
     }

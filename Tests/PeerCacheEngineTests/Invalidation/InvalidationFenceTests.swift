@@ -11,7 +11,7 @@ import Testing
     /// Records several thousand invalidations. This does not suspend, so replication makes no progress in the meantime.
     private func invalidateOtherKeys(in cache: UntypedCache) {
         for hash in UInt64(1)...4_096 {
-            cache.noteInvalidation(of: HashedKey(bytes: [], hash: hash), at: cache.cluster.makeStamp(above: .zero), under: 0)
+            cache.invalidator.noteInvalidation(of: HashedKey(bytes: [], hash: hash), at: cache.cluster.makeStamp(above: .zero), under: 0)
         }
     }
 
@@ -30,33 +30,33 @@ import Testing
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: String.self) }
             let untyped = caches[0].untyped
             try await cluster.settle()
-            let remoteIDs = (0..<100).filter { !untyped.cluster.routing.isOwned(untyped.hash($0.keyBytes)) }
+            let remoteIDs = (0..<100).filter { !untyped.cluster.routing.isOwned(untyped.descriptor.hash($0.keyBytes)) }
             let id = try #require(remoteIDs.first)
-            let key = untyped.key(id.keyBytes)
+            let key = untyped.descriptor.key(id.keyBytes)
             try await caches[0].set(id, "old")
-            let old = try #require(try await untyped.readCachedUncounted(key))
+            let old = try #require(try await untyped.fencedReader.readCachedUncounted(key))
 
             await caches[0].invalidate(id)
             invalidateOtherKeys(in: untyped)
-            let rejectsOldValue = untyped.isInvalidated(old, of: key, by: untyped.invalidationFence(for: key))
+            let rejectsOldValue = untyped.fences.isInvalidated(old, of: key, by: untyped.fences.invalidationFence(for: key))
             #expect(rejectsOldValue)
 
-            try await eventually("the removal is replicated") { untyped.writes.journal.count == 0 }
+            try await eventually("the removal is replicated") { untyped.owner.writes.journal.count == 0 }
             invalidateOtherKeys(in: untyped)
-            #expect(untyped.pendingRemovals.recent.entry(for: key.hash) == nil)
-            #expect(untyped.pendingRemovals.recent.loadFence(for: key.hash) > old.stamp)
+            #expect(untyped.fences.pendingRemovals.recent.entry(for: key.hash) == nil)
+            #expect(untyped.fences.pendingRemovals.recent.loadFence(for: key.hash) > old.stamp)
         }
     }
 
     @Test func fenceIsKeptWhileTheRemovalIsReplayedToANewOwner() async throws {
         try await withTestCluster(1) { cluster in
             let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
-            let key = untyped.key(1.keyBytes)
+            let key = untyped.descriptor.key(1.keyBytes)
             let stamp = untyped.cluster.makeStamp(above: .zero)
-            untyped.noteInvalidation(of: key, at: stamp, under: 0)
-            untyped.pendingRemovals.enqueue(.older(OwnedKey(key, of: untyped), than: stamp))
+            untyped.invalidator.noteInvalidation(of: key, at: stamp, under: 0)
+            untyped.fences.pendingRemovals.enqueue(.older(OwnedKey(key, of: untyped.descriptor), than: stamp))
             invalidateOtherKeys(in: untyped)
-            #expect(untyped.pendingRemovals.recent.entry(for: key.hash)?.stamp == stamp)
+            #expect(untyped.fences.pendingRemovals.recent.entry(for: key.hash)?.stamp == stamp)
         }
     }
 
@@ -71,14 +71,14 @@ import Testing
             let cache = register(cluster.peers[0])
             let untyped = cache.untyped
             let routing = untyped.cluster.routing
-            let id = try #require((0..<100).first { routing.owner(untyped.hash($0.keyBytes)) == cluster.peers[1].cluster.me })
+            let id = try #require((0..<100).first { routing.owner(untyped.descriptor.hash($0.keyBytes)) == cluster.peers[1].cluster.me })
             try await cluster.pause(cluster.peers[2])
             await cache.invalidate(id)
             try #require(untyped.cluster.routing.digest != routing.digest)
 
-            var keys = KeyList(count: 1, untyped.secret)
+            var keys = KeyList(count: 1, untyped.descriptor.secret)
             id.keyBytes.withUnsafeBytes { _ = keys.insert($0) }
-            #expect(untyped.indicesNeedingFence(in: keys) == [0])
+            #expect(untyped.fences.indicesNeedingFence(in: keys) == [0])
         }
     }
 
@@ -87,7 +87,7 @@ import Testing
         let stamp = Stamp(clock: cache.cluster.now.clock * 2, origin: 1)
         for exponent in (0...22).reversed() {
             let key = HashedKey(bytes: [UInt8](repeating: 0, count: 1 << exponent), hash: 0)
-            cache.writes.journal.record(key, of: cache, stamp, at: cache.cluster.me)
+            cache.owner.writes.journal.record(key, of: cache.descriptor, stamp, at: cache.cluster.me)
         }
     }
 
@@ -97,23 +97,23 @@ import Testing
             let untyped = caches[0].untyped
             try await cluster.settle()
             let replicas = [cluster.peers[1].cluster.me, cluster.peers[2].cluster.me]
-            let ids = (0..<200).filter { untyped.cluster.routing.replicas(untyped.hash($0.keyBytes), copies: 2) == replicas }
+            let ids = (0..<200).filter { untyped.cluster.routing.replicas(untyped.descriptor.hash($0.keyBytes), copies: 2) == replicas }
             let id = try #require(ids.first)
-            let key = untyped.key(id.keyBytes)
+            let key = untyped.descriptor.key(id.keyBytes)
             try await caches[1].set(id, "old")
-            let old = try #require(try await untyped.readCachedUncounted(key))
+            let old = try #require(try await untyped.fencedReader.readCachedUncounted(key))
 
             try await cluster.pause(cluster.peers[2])
             fillJournal(of: untyped)
             await caches[0].invalidate(id)
-            untyped.writes.journal.reset()
+            untyped.owner.writes.journal.reset()
             invalidateOtherKeys(in: untyped)
-            let rejectsOldValue = untyped.isInvalidated(old, of: key, by: untyped.invalidationFence(for: key))
+            let rejectsOldValue = untyped.fences.isInvalidated(old, of: key, by: untyped.fences.invalidationFence(for: key))
             #expect(rejectsOldValue)
 
             try await caches[1].set(id, "new")
             try await cluster.resume(cluster.peers[2])
-            try await eventually("the invalidation is complete") { untyped.pendingRemovals.isIdle }
+            try await eventually("the invalidation is complete") { untyped.fences.pendingRemovals.isIdle }
             #expect(try await caches[0].get(id) == "new")
         }
     }
@@ -124,13 +124,13 @@ import Testing
             let untyped = caches[0].untyped
             try await cluster.settle()
             fillJournal(of: untyped)
-            defer { untyped.writes.journal.reset() }
+            defer { untyped.owner.writes.journal.reset() }
             for id in 0..<24 {
                 try await caches[1].set(id, "old")
                 await caches[0].invalidate(id)
-                let stored = caches.compactMap { $0.untyped.storedValue(untyped.key(id.keyBytes)) }
+                let stored = caches.compactMap { $0.untyped.entries.storedValue(untyped.descriptor.key(id.keyBytes)) }
                 #expect(stored.isEmpty)
-                #expect(untyped.pendingRemovals.isIdle)
+                #expect(untyped.fences.pendingRemovals.isIdle)
             }
         }
     }
@@ -138,16 +138,21 @@ import Testing
     @Test func unjournaledWriteTurnsAPendingInvalidationIntoAReplay() async throws {
         try await withTestCluster(1) { cluster in
             let untyped = cluster.peers[0].cache("c", key: Int.self, value: String.self).untyped
-            let key = untyped.key(1.keyBytes)
-            let pending = untyped.pendingRemovals
-            pending.enqueue(.key(OwnedKey(key, of: untyped)))
+            let key = untyped.descriptor.key(1.keyBytes)
+            let pending = untyped.fences.pendingRemovals
+            pending.enqueue(.key(OwnedKey(key, of: untyped.descriptor)))
             let beforeWrite = pending.sequenceNumber
             fillJournal(of: untyped)
-            defer { untyped.writes.journal.reset() }
-            untyped.writes.journal.record(key, of: untyped, untyped.cluster.makeStamp(above: .zero), at: untyped.cluster.me)
-            pending.discard(key, of: untyped, upTo: beforeWrite)
-            #expect(!pending.covers(key, of: untyped))
-            #expect(pending.pendingKeys == [OwnedKey(key, of: untyped)])
+            defer { untyped.owner.writes.journal.reset() }
+            untyped.owner.writes.journal.record(
+                key,
+                of: untyped.descriptor,
+                untyped.cluster.makeStamp(above: .zero),
+                at: untyped.cluster.me
+            )
+            pending.discard(key, of: untyped.descriptor, upTo: beforeWrite)
+            #expect(!pending.covers(key, of: untyped.descriptor))
+            #expect(pending.pendingKeys == [OwnedKey(key, of: untyped.descriptor)])
         }
     }
 
@@ -155,15 +160,20 @@ import Testing
         try await withTestCluster(1) { cluster in
             let peer = cluster.peers[0]
             let untyped = peer.cache("c", key: Int.self, value: String.self).untyped
-            let pending = PendingRemovals(cluster: peer.cluster, caches: peer.engine.caches, lease: untyped.replicator.lease, bytesMax: 0)
-            let key = untyped.key(1.keyBytes)
+            let pending = PendingRemovals(
+                cluster: peer.cluster,
+                caches: peer.engine.caches,
+                lease: untyped.owner.replicator.lease,
+                bytesMax: 0
+            )
+            let key = untyped.descriptor.key(1.keyBytes)
             let stamp = untyped.cluster.makeStamp(above: .zero)
-            pending.enqueue(.older(OwnedKey(key, of: untyped), than: stamp))
+            pending.enqueue(.older(OwnedKey(key, of: untyped.descriptor), than: stamp))
             #expect(pending.isIdle)
 
             pending.recent.record(key.hash, .init(stamp: stamp, placement: 0))
-            pending.enqueue(.older(OwnedKey(key, of: untyped), than: stamp))
-            #expect(pending.covers(key, of: untyped))
+            pending.enqueue(.older(OwnedKey(key, of: untyped.descriptor), than: stamp))
+            #expect(pending.covers(key, of: untyped.descriptor))
         }
     }
 

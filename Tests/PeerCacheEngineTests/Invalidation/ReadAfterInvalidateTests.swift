@@ -73,9 +73,11 @@ import PeerCacheTestTraits
         try await withTestCluster(2, configure: { $0.requestTimeout = .milliseconds(300) }) { cluster in
             let cache = caches(cluster, source)[0]
             try await cluster.settle()
-            let key = try #require(Self.keys.first { !cache.untyped.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
+            let key = try #require(
+                Self.keys.first { !cache.untyped.cluster.table.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) }
+            )
             // Start a local load, as a read does when the key's owner does not respond.
-            async let early = cache.untyped.loadLocally(cache.untyped.key(key.keyBytes))
+            async let early = cache.untyped.fallbackLoader.loadLocally(cache.untyped.descriptor.key(key.keyBytes))
             try await eventually("the local load runs") { source.loads == 1 }
             try await cluster.pause(cluster.peers[1])
             source.change(to: "new")
@@ -117,7 +119,9 @@ import PeerCacheTestTraits
             let untyped = caches[0].untyped
             let before = cluster.peers[1].engine.store.tagLog.version
             _ = try await expectError(.indeterminate) {
-                try await PeerCacheError.converting { try await untyped.removeAll(tagged: [untyped.tagNames.hash("c")], until: 0) }
+                try await PeerCacheError.converting {
+                    try await untyped.invalidator.removeAll(tagged: [untyped.descriptor.tagNames.hash("c")], until: 0)
+                }
             }
             #expect(cluster.peers[1].engine.store.tagLog.version == before)
             try await cluster.resume(cluster.peers[2])

@@ -15,7 +15,7 @@ import Testing
 
     private func storedCount(_ peers: [CachePeer]) -> Int {
         let caches = peers.map { carts($0).untyped }
-        return caches.compactMap { $0.storedValue($0.key(Self.id.keyBytes)) }.count
+        return caches.compactMap { $0.entries.storedValue($0.descriptor.key(Self.id.keyBytes)) }.count
     }
 
     /// Stores a value on all peers, and returns its stamp.
@@ -25,13 +25,13 @@ import Testing
         try await caches[0].set(Self.id, "old")
         try await eventually("the value is replicated") { storedCount(peers) == peers.count }
         let untyped = caches[0].untyped
-        return untyped.knownStamp(untyped.key(Self.id.keyBytes))
+        return untyped.entries.knownStamp(untyped.descriptor.key(Self.id.keyBytes))
     }
 
     private func replay(_ written: Stamp, from caller: CachePeer) async {
         let cache = carts(caller).untyped
-        cache.pendingRemovals.enqueue(.older(OwnedKey(cache.key(Self.id.keyBytes), of: cache), than: written))
-        let isComplete = await cache.pendingRemovals.drain(within: .seconds(5))
+        cache.fences.pendingRemovals.enqueue(.older(OwnedKey(cache.descriptor.key(Self.id.keyBytes), of: cache.descriptor), than: written))
+        let isComplete = await cache.fences.pendingRemovals.drain(within: .seconds(5))
         #expect(isComplete)
     }
 
@@ -42,12 +42,12 @@ import Testing
             #expect(storedCount(peers) == 3)
 
             // Only the owner has the removal, so it has nothing to replicate when the replay arrives.
-            let key = carts(peers[0]).untyped.key(Self.id.keyBytes)
+            let key = carts(peers[0]).untyped.descriptor.key(Self.id.keyBytes)
             let owners = peers.filter { $0.cluster.routing.isOwned(key.hash) }
             let owner = try #require(owners.first)
             let atOwner = carts(owner).untyped
             let removal = owner.cluster.makeStamp(above: stored)
-            _ = key.withView { atOwner.apply(.tombstone(version: nil), to: $0, stamp: removal) }
+            _ = key.withView { atOwner.entries.apply(.tombstone(version: nil), to: $0, stamp: removal) }
             await replay(removal, from: peers[0])
             #expect(storedCount(peers) == 0)
         }
@@ -62,7 +62,10 @@ import Testing
             try await withGracefulShutdown(observer) {
                 try await eventually("the observer has joined") { observer.readiness.isReady }
                 let removal = observer.cluster.makeStamp(above: stored)
-                let isRemovedBeforeReplay = await cache.confirmRemovalAtReplicas(of: cache.key(Self.id.keyBytes), at: removal)
+                let isRemovedBeforeReplay = await cache.invalidator.confirmRemovalAtReplicas(
+                    of: cache.descriptor.key(Self.id.keyBytes),
+                    at: removal
+                )
                 #expect(!isRemovedBeforeReplay)
                 await replay(removal, from: observer)
                 #expect(storedCount(peers) == 0)

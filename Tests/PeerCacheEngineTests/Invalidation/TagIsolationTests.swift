@@ -45,7 +45,7 @@ import PeerCacheTestTraits
                 #expect(try await caches[0].getIfPresent(key) == nil)
             }
             for cache in caches {
-                let hasWarned = cache.untyped.hasWarnedOfTags.load(ordering: .relaxed)
+                let hasWarned = !cache.untyped.sourceLoader.tooManyTagsLog.admits()
                 #expect(hasWarned)
             }
         }
@@ -155,10 +155,10 @@ import PeerCacheTestTraits
             try await cluster.heal()
             let returned = caches[2].untyped
             for key in 0..<20 {
-                #expect(returned.storedValue(returned.key(key.keyBytes)) == nil, "key \(key)")
+                #expect(returned.entries.storedValue(returned.descriptor.key(key.keyBytes)) == nil, "key \(key)")
             }
             if laterRemovals == 0 {
-                #expect(returned.store.tagLog.latestClock(in: returned.index) > 0)
+                #expect(returned.entries.store.tagLog.latestClock(in: returned.index) > 0)
             }
             for cache in caches {
                 #expect(Set(try await cache.getMany(Self.keys).keys) == Set(20..<30))
@@ -195,5 +195,5 @@ final class GatedSource: Sendable {
 
 /// Returns the number of reads that waited for a running load instead of starting their own.
 func sharedWaits(_ caches: [Cache<Int, String>]) -> Int {
-    caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+    caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) }
 }

@@ -95,11 +95,11 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: .init(copies: 2, nearFor: .zero)) }
             let former = caches[0].untyped
-            let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { !former.cluster.table.routing.isOwned(former.descriptor.hash($0.keyBytes)) })
             try await caches[1].set(key, "v")
-            try await eventually("the replica has the value") { former.storedValue(former.key(key.keyBytes)) != nil }
+            try await eventually("the replica has the value") { former.entries.storedValue(former.descriptor.key(key.keyBytes)) != nil }
             let lease = LoadToken(stamp: former.cluster.makeStamp(above: .zero), placement: 0)
-            let load = await former.owner.findOrLoad(former.key(key.keyBytes), lease: lease)
+            let load = await former.resolver.findOrLoad(former.descriptor.key(key.keyBytes), lease: lease)
             guard case .notServing = load else {
                 Issue.record("\(load)")
                 return

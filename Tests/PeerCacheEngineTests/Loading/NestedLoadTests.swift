@@ -22,9 +22,9 @@ import PeerCacheTestTraits
         let products = peer.cache("products", key: Int.self, value: String.self, options: .init(nearFor: .seconds(600), nearSampling: 0))
         try await products.set(1, "old")
         try await products.expect(1, "old")
-        _ = products.untyped.key(1.keyBytes).withView { key in
+        _ = products.untyped.descriptor.key(1.keyBytes).withView { key in
             ByteBuffer(string: "new").withUnsafeReadableBytes {
-                products.untyped.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.makeStamp(above: .zero))
+                products.untyped.entries.apply(.value($0, ttl: nil, .explicit), to: key, stamp: peer.cluster.makeStamp(above: .zero))
             }
         }
         try #require(products.peek(1) == "old")

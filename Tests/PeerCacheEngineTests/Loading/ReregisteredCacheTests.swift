@@ -14,12 +14,12 @@ import PeerCacheTestTraits
             var options = CacheOptions()
             options.loadTimeout = .milliseconds(300)
             let former = peer.register("c", options: options, types: .untyped, loader: nil)
-            let key = former.key([1])
-            guard case .lease = await former.joinLoad(key, callerCanLoad: true) else {
+            let key = former.descriptor.key([1])
+            guard case .lease = await former.keyLoader.joinLoad(key, intent: .getOrLoad) else {
                 Issue.record("the first caller should get the lease")
                 return
             }
-            async let other = former.joinLoad(key, callerCanLoad: false)
+            async let other = former.keyLoader.joinLoad(key, intent: .get)
             let typed = peer.cache("c", key: Int.self, value: String.self)
             #expect(typed.untyped !== former)
             guard case .failed(let error as EngineError) = await other else {

@@ -41,7 +41,7 @@ import PeerCacheTestTraits
             let many = try await fixture.caches[0].getMany(1..<10)
             #expect(many.count == 9)
             #expect(many.allSatisfy { $0.value == "old" })
-            #expect(fixture.caches.reduce(0) { $0 + $1.untyped.counters.value(.expiredHits) } >= 9)
+            #expect(fixture.caches.reduce(0) { $0 + $1.untyped.statistics.counters.value(.expiredHits) } >= 9)
             fixture.storeOnAllPeers("older still", 20, secondsAgo: 121)
             await fixture.expectFailure(20)
             // A removed value is never served stale.
@@ -107,7 +107,9 @@ import PeerCacheTestTraits
             try await fixture.caches[1].remove(1)
             fixture.source.answers(.value("from before"))
             try await eventually("the load has ended") { fixture.peers.allSatisfy { $0.snapshot().caches["c"]?.loadsRunning == 0 } }
-            #expect(fixture.caches.allSatisfy { $0.untyped.storedValue($0.untyped.key(1.keyBytes), orExpired: true) == nil })
+            #expect(
+                fixture.caches.allSatisfy { $0.untyped.entries.storedValue($0.untyped.descriptor.key(1.keyBytes), orExpired: true) == nil }
+            )
             fixture.source.answers(.value("new"))
             try await fixture.expect("new")
         }
@@ -202,7 +204,9 @@ import PeerCacheTestTraits
                     #expect(try await second.get(key) == value)
                 }
                 try await eventually("the new peer stores the expired values") {
-                    (0..<20).allSatisfy { second.untyped.storedValue(second.untyped.key($0.keyBytes), orExpired: true) != nil }
+                    (0..<20).allSatisfy {
+                        second.untyped.entries.storedValue(second.untyped.descriptor.key($0.keyBytes), orExpired: true) != nil
+                    }
                 }
             }
         }

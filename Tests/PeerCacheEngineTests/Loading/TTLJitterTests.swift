@@ -20,7 +20,9 @@ import PeerCacheTestTraits
             var expiries: [(stamp: Stamp, expiry: Tick?)] = []
             try await eventually("all replicas have key \(key)") {
                 expiries = fixture.caches.compactMap { cache in
-                    cache.untyped.key(key.keyBytes).withView { cache.untyped.storedInfo($0) }.map { ($0.stamp, $0.expiry) }
+                    cache.untyped.descriptor.key(key.keyBytes).withView { cache.untyped.entries.storedInfo($0) }.map {
+                        ($0.stamp, $0.expiry)
+                    }
                 }
                 return expiries.count == fixture.caches.count && Set(expiries.map(\.stamp)).count == 1
             }

@@ -22,7 +22,7 @@ import PeerCacheTestTraits
                 }
                 return peers[0].engine.hotKeys.top(20).count == 8
             }
-            #expect(cache.untyped.counters.value(.nearHits) > 0)
+            #expect(cache.untyped.statistics.counters.value(.nearHits) > 0)
         }
     }
 

@@ -97,7 +97,7 @@ private final class Number: Sendable {
         try await withCluster(of: 2) { peers in
             let caches = try await caches(peers)
             let untyped = caches[0].untyped
-            let key = untyped.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
+            let key = untyped.descriptor.key(try #require(try await keys(of: peers[0], caches[0], in: 0..<50).first).keyBytes)
             @Sendable func write(_ letter: UInt8) -> Bool {
                 let value = Content.value(ByteBuffer(repeating: letter, count: bytes), ttl: nil, isFill: false)
                 return if case .replicate = untyped.owner.store(KeyOwner.Write(content: value), to: key).step {
@@ -113,7 +113,7 @@ private final class Number: Sendable {
                 wire.id = .max
                 wire.key = key.bytes  // No caller waits for this ID.
                 let request = CacheRequest(IncomingMessage(wire, on: reader), cache: untyped, callers: peers[0].engine.callers)
-                let isAnswered = request.respondWithStoredValue(usesNear: true) { write(2) }
+                let isAnswered = untyped.responder.respondWithStoredValue(to: request, usesNear: true) { write(2) }
                 #expect(isAnswered)
                 #expect(peers[0].snapshot().invalidationsSent == 1)
             }

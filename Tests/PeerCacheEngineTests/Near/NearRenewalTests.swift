@@ -23,7 +23,7 @@ import Testing
     }
 
     private func key(ownedBy peer: CachePeer, _ cache: Strings) throws -> Int {
-        try #require((0..<1000).first { peer.cluster.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
+        try #require((0..<1000).first { peer.cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) })
     }
 
     /// Calls `body` every 50 ms.
@@ -142,8 +142,8 @@ import Testing
             async let second: Void = renew(at: peers[1], from: peers[2], seconds: 3)
             async let first: Void = renew(at: peers[0], from: peers[1], seconds: 3)
             try await ClusterClock.sleep(for: .milliseconds(1500))
-            let tags = try #require(caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))).tags.tags
-            caches[2].untyped.removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: peers[2].cluster.now.clock) })
+            let tags = try #require(caches[1].untyped.entries.storedValue(caches[1].untyped.descriptor.key(key.keyBytes))).tags.tags
+            caches[2].untyped.bulkRemover.removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: peers[2].cluster.now.clock) })
             _ = try await (first, second)
             #expect(caches[1].peek(key) == nil)
             #expect(caches[0].nearValue(key) == nil)
@@ -193,7 +193,9 @@ import Testing
             let owner = caches[1].untyped
             rows.set(key, "row")
             try await caches[0].expect(key, "row")
-            owner.key(key.keyBytes).withView { _ = owner.store.drop(owner.id($0.hash), $0.bytes.bytes, below: nil) }
+            owner.descriptor.key(key.keyBytes).withView {
+                _ = owner.entries.store.drop(owner.descriptor.id($0.hash), $0.bytes.bytes, below: nil)
+            }
             rows.set(key, nil)
             try await caches[1].expect(key, nil)
             try await ClusterClock.sleep(for: .milliseconds(5))
@@ -207,7 +209,7 @@ import Testing
             let hot = try key(ownedBy: peers[1], caches[0])
             try await warm(caches[0], hot, "value")
             // Each set of the directory has four entries. The other keys in the hot key's set are registered a second apart.
-            let hash = caches[0].untyped.hash(hot.keyBytes)
+            let hash = caches[0].untyped.descriptor.hash(hot.keyBytes)
             let reader = peers[0].cluster.me
             for number in 1...5 as ClosedRange<UInt64> {
                 _ = peers[1].engine.coherence.registerReader(hash ^ number << 40, .zero, with: reader, nearMilliseconds: 1000)
@@ -238,7 +240,7 @@ import Testing
     @Test func readerDropsOnlyTheEntriesOfLostSlots() async throws {
         try await withCluster(of: 2) { peers in
             let cache = try await caches(peers)[0]
-            let keys = Array((0..<100).filter { peers[1].cluster.routing.isOwned(cache.untyped.hash($0.keyBytes)) }.prefix(2))
+            let keys = Array((0..<100).filter { peers[1].cluster.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) }.prefix(2))
             for key in keys {
                 try await cache.set(key, "value")
             }
@@ -247,7 +249,7 @@ import Testing
                     try await cache.expect(key, "value")
                 }
             }
-            peers[1].engine.coherence.stoppedServing([cache.untyped.key(keys[0].keyBytes).slot])
+            peers[1].engine.coherence.stoppedServing([cache.untyped.descriptor.key(keys[0].keyBytes).slot])
             try await repeating(seconds: 0.5) { #expect(cache.nearValue(keys[1]) == "value") }
             #expect(cache.nearValue(keys[0]) == nil)
         }
@@ -260,9 +262,9 @@ import Testing
             let key = try key(ownedBy: peers[1], caches[0])
             try await caches[1].set(key, "old")
             let untyped = caches[0].untyped
-            let hashed = untyped.key(key.keyBytes)
-            let token = untyped.nearToken(hashed.hash)
-            let found = try #require(try await untyped.read(hashed))
+            let hashed = untyped.descriptor.key(key.keyBytes)
+            let token = untyped.nearCache.nearToken(hashed.hash)
+            let found = try #require(try await untyped.client.read(hashed))
             try await cluster.pause(peers[0])
             try await caches[1].set(key, "new")
             try await ClusterClock.sleep(for: .seconds(1))
@@ -326,7 +328,7 @@ import Testing
                 #expect(caches[0].nearValue(hot) == "value")
             }
             func isStored(_ key: Int) -> [Bool] {
-                caches.map { $0.untyped.key(key.keyBytes).withView($0.untyped.storedInfo) != nil }
+                caches.map { $0.untyped.descriptor.key(key.keyBytes).withView($0.untyped.entries.storedInfo) != nil }
             }
             #expect(isStored(hot) == [true, true, true])
             #expect(isStored(cold) == [false, false, false])
@@ -341,7 +343,9 @@ import Testing
             rows.set(key, "row")
             try await warm(caches[0], key, "row")
             let owner = caches[1].untyped
-            owner.key(key.keyBytes).withView { _ = owner.store.drop(owner.id($0.hash), $0.bytes.bytes, below: nil) }
+            owner.descriptor.key(key.keyBytes).withView {
+                _ = owner.entries.store.drop(owner.descriptor.id($0.hash), $0.bytes.bytes, below: nil)
+            }
             try await repeating(seconds: 2) { try await caches[0].expect(key, "row") }
             #expect(rows.queries == 2)
         }
@@ -413,7 +417,9 @@ import Testing
                 }
             ) { owner, _ in
                 try await eventually("the owner is in the placement") { peers[0].cluster.routing.placement.index(of: owner.id) != nil }
-                let key = try #require((0..<100).first { peers[0].cluster.routing.owner(cache.untyped.hash($0.keyBytes)) == owner.id })
+                let key = try #require(
+                    (0..<100).first { peers[0].cluster.routing.owner(cache.untyped.descriptor.hash($0.keyBytes)) == owner.id }
+                )
                 try await repeating(seconds: 4.5) { try await cache.expect(key, "v") }
                 #expect(owner.count(of: .get) == 5)
                 #expect(owner.count(of: .renewNear) > 0)

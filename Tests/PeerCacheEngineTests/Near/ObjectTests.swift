@@ -72,9 +72,9 @@ import PeerCacheTestTraits
             let options = CacheOptions(nearFor: .seconds(60))
             let cache = peers[0].cache("rows", key: Int.self, value: Row.self, options: options) { _ in Row("row") }
             for key in 0..<6 {
-                let before = cache.untyped.counters.value(.nearHits)
+                let before = cache.untyped.statistics.counters.value(.nearHits)
                 try await eventually("a read hits the near cache") {
-                    try await cache.get(key)?.text == "row" && cache.untyped.counters.value(.nearHits) > before
+                    try await cache.get(key)?.text == "row" && cache.untyped.statistics.counters.value(.nearHits) > before
                 }
             }
         }

@@ -116,7 +116,7 @@ import PeerCacheTestTraits
             }
             for key in stride(from: 3, to: 103, by: 10) {
                 let error = await #expect(throws: (any Error).self) { try await caches[0].getMany([key, key + 1]) }
-                let isOwnedLocally = peers[0].cluster.table.routing.isOwned(caches[0].untyped.hash(key.keyBytes))
+                let isOwnedLocally = peers[0].cluster.table.routing.isOwned(caches[0].untyped.descriptor.hash(key.keyBytes))
                 #expect(isOwnedLocally ? error is Broken : (error as? PeerCacheError)?.code == .loadFailed, "\(error as Any)")
             }
             let failed = calls.withLock { $0.filter { $0 % 10 == 3 } }

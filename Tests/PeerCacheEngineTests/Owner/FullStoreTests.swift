@@ -41,7 +41,7 @@ import PeerCacheTestTraits
             for first in stride(from: 0, to: 4_000, by: 100) {
                 for peer in cluster.peers {
                     for cache in peer.engine.caches.all {
-                        cache.tick()
+                        cache.sourceLoader.tick()
                     }
                 }
                 try await round(caller, first..<first + 100)

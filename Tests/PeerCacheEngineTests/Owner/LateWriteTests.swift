@@ -23,7 +23,7 @@ import PeerCacheTestTraits
         let untyped = caller.untyped
         let now = Int64(ClusterClock.wallMilliseconds)
         let stamp = Stamp(clock: UInt64(now + milliseconds) << 16, origin: 0)
-        let message = untyped.message(.write(start: stamp, fence: .zero, usesNear: false), key: key.keyBytes, content: content)
+        let message = untyped.descriptor.message(.write(start: stamp, fence: .zero, usesNear: false), key: key.keyBytes, content: content)
         return try await send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: deadline)
     }
 
@@ -55,7 +55,9 @@ import PeerCacheTestTraits
         let options = CacheOptions(copies: 3, ackedBy: acks, nearFor: .zero)
         try await withCluster(of: 2) { peers in
             let caches = peers.map { $0.cache("c", key: Int.self, value: String.self, options: options) }
-            let key = try #require((0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.hash($0.keyBytes)) })
+            let key = try #require(
+                (0..<100).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.descriptor.hash($0.keyBytes)) }
+            )
             try await body(peers[0], caches[1], key)
         }
     }
@@ -84,7 +86,11 @@ import PeerCacheTestTraits
             let first = Stamp(clock: untyped.cluster.clock.nextReading(above: 0), origin: 0)
             let content = try value("v")
             func send(_ content: Content, begun: Stamp, fence: Stamp) async throws -> ResponseStatus {
-                let message = untyped.message(.write(start: begun, fence: fence, usesNear: false), key: key.keyBytes, content: content)
+                let message = untyped.descriptor.message(
+                    .write(start: begun, fence: fence, usesNear: false),
+                    key: key.keyBytes,
+                    content: content
+                )
                 // A retry carries a stamp, called the fence, that makes the owner reject the earlier attempts. Send no deadline, so that
                 // only the fence can cause a rejection.
                 return try await self.send(message, from: untyped.cluster, to: owner, timeoutMilliseconds: 0)

@@ -36,7 +36,9 @@ import PeerCacheTestTraits
                     try await eventually("all three peers are in the placement") {
                         peer.cluster.table.routing.replicas(0, copies: 3).count == 3
                     }
-                    let key = try #require((0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.hash($0.keyBytes)) })
+                    let key = try #require(
+                        (0..<1_000).first { peer.cluster.table.routing.isOwned(cache.untyped.descriptor.hash($0.keyBytes)) }
+                    )
                     try await cache.set(key, "v")
                     try await eventually("the second replica is polled") { progressWhenPolled.withLock { $0 != nil } }
                 }
@@ -52,7 +54,7 @@ import PeerCacheTestTraits
             let cache = peer.cache("c", key: Int.self, value: String.self, options: .init(nearFor: .zero))
             try await ScriptedPeer.join(peer, weight: 1, script: { _ in .ok }) { _, _ in
                 try await eventually("both peers are in the placement") { peer.cluster.table.routing.replicas(0, copies: 2).count == 2 }
-                let hash = { (key: Int) in cache.untyped.hash(key.keyBytes) }
+                let hash = { (key: Int) in cache.untyped.descriptor.hash(key.keyBytes) }
                 let keys = (0..<1_000).filter { peer.cluster.table.routing.isOwned(hash($0)) }.prefix(2)
                 try await eventually("the peer serves the keys") { keys.allSatisfy { peer.engine.replicator.isServing(hash($0)) } }
                 // An unfinished write keeps the tracker from reporting progress.

@@ -41,7 +41,7 @@ import PeerCacheTestTraits
             let rows = Self.rows(newcomer)
             try await withGracefulShutdown(newcomer) {
                 try await eventually("the transfer has begun") { newcomer.cluster.counters.value(.bytesPulled) > 0 }
-                let hashes = (0..<6_000).map { rows.untyped.hash($0.keyBytes) }
+                let hashes = (0..<6_000).map { rows.untyped.descriptor.hash($0.keyBytes) }
                 let owned = hashes.indices.filter { newcomer.cluster.table.routing.isOwned(hashes[$0]) }
                 try await body(old, newcomer, owned.sorted { hashes[$0] < hashes[$1] }.suffix(20))
             }
@@ -49,7 +49,7 @@ import PeerCacheTestTraits
     }
 
     private func hash(_ key: Int, _ peer: CachePeer) -> UInt64 {
-        Self.rows(peer).untyped.hash(key.keyBytes)
+        Self.rows(peer).untyped.descriptor.hash(key.keyBytes)
     }
 
     @Test func hitsDoNotWaitForTheirSlots() async throws {
@@ -95,10 +95,10 @@ import PeerCacheTestTraits
         try await duringTakeover { old, newcomer, keys in
             let cache = Self.rows(old).untyped
             let large = String(repeating: "x", count: WireLimits.chunkBytes + 1)
-            var found = try #require(cache.storedValue(cache.key(keys[0].keyBytes)))
+            var found = try #require(cache.entries.storedValue(cache.descriptor.key(keys[0].keyBytes)))
             found.bytes = ByteBuffer(string: large)
             found.stamp = found.stamp.successor
-            cache.applyReplicated(found, as: cache.key(keys[0].keyBytes))
+            cache.entries.applyReplicated(found, as: cache.descriptor.key(keys[0].keyBytes))
             try await Self.rows(old).expect(keys[0], large)
             #expect(newcomer.engine.replicator.isServing(hash(keys[0], newcomer)))
         }
@@ -116,7 +116,7 @@ import PeerCacheTestTraits
 
     @Test func valueIsNotReturnedIfOnlyTheNewOwnerKnowsOfItsRemoval() async throws {
         try await duringTakeover { old, newcomer, keys in
-            Self.rows(newcomer).untyped.clearLocally(upTo: newcomer.cluster.makeStamp(above: .zero))
+            Self.rows(newcomer).untyped.bulkRemover.clearLocally(upTo: newcomer.cluster.makeStamp(above: .zero))
             for key in keys {
                 try await Self.rows(old).expect(key, nil)
             }
@@ -127,8 +127,8 @@ import PeerCacheTestTraits
         try await duringTakeover { old, newcomer, keys in
             let cache = Self.rows(old).untyped
             let clock = newcomer.cluster.makeStamp(above: .zero).clock
-            let tag = cache.tagNames.hash("all")
-            Self.rows(newcomer).untyped.removeLocally([TagRemovalRecord(tag: tag, clock: clock)])
+            let tag = cache.descriptor.tagNames.hash("all")
+            Self.rows(newcomer).untyped.bulkRemover.removeLocally([TagRemovalRecord(tag: tag, clock: clock)])
             for key in keys {
                 try await Self.rows(old).expect(key, nil)
             }

@@ -19,7 +19,7 @@ import PeerCacheTestTraits
 
     /// Returns a key that `peer` owns.
     private func owned(by peer: CachePeer, _ cache: UntypedCache) throws -> Int {
-        try #require((0..<200).first { peer.cluster.table.routing.isOwned(cache.hash($0.keyBytes)) })
+        try #require((0..<200).first { peer.cluster.table.routing.isOwned(cache.descriptor.hash($0.keyBytes)) })
     }
 
     @Test(arguments: [1, 2]) func concurrentIncrementsFromAllPeersAddUp(ackedBy: Int) async throws {
@@ -79,7 +79,7 @@ import PeerCacheTestTraits
     @Test func interveningWriteCausesConflict() async throws {
         try await withCluster(of: 1) { peers in
             let cache = counters(peers)[0]
-            let key = cache.untyped.key(7.keyBytes)
+            let key = cache.untyped.descriptor.key(7.keyBytes)
             let owner = cache.untyped.owner
             func value(_ byte: UInt8) -> Content {
                 .value(ByteBuffer(bytes: [byte]), ttl: nil, isFill: false)
@@ -102,9 +102,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].untyped)
-            let hashed = caches[0].untyped.key(key.keyBytes)
+            let hashed = caches[0].untyped.descriptor.key(key.keyBytes)
             func end() -> Tick? {
-                hashed.withView { caches[0].untyped.storedInfo($0)?.expiry }
+                hashed.withView { caches[0].untyped.entries.storedInfo($0)?.expiry }
             }
             try await caches[1].update(key) { $0 = 0 }
             let first = try #require(end())
@@ -126,9 +126,9 @@ import PeerCacheTestTraits
         try await withCluster(of: 2) { peers in
             let caches = counters(peers, .init(ttl: .seconds(1_000), nearFor: .zero))
             let key = try owned(by: peers[0], caches[0].untyped)
-            let hashed = caches[0].untyped.key(key.keyBytes)
+            let hashed = caches[0].untyped.descriptor.key(key.keyBytes)
             func storedInfo() -> EntryInfo? {
-                hashed.withView { caches[0].untyped.storedInfo($0) }
+                hashed.withView { caches[0].untyped.entries.storedInfo($0) }
             }
             for cache in caches {
                 #expect(try await cache.touch(key) == nil)

@@ -23,7 +23,7 @@ import PeerCacheTestTraits
             let members = (peers.map(\.cluster.me) + [nonexistentPeer]).map { PlacementMember(id: $0) }
             let placement = try Placement.build(members: members, digest: 0x6057, ranks: CacheOptions.copiesMax)
             let key = try #require(
-                (0..<1_000).first { placement.owner(of: Slot(hash: caches[0].untyped.hash($0.keyBytes))) == nonexistentPeer }
+                (0..<1_000).first { placement.owner(of: Slot(hash: caches[0].untyped.descriptor.hash($0.keyBytes))) == nonexistentPeer }
             )
             try await caches[0].set(key, "v")
             try await eventually("both replicas have the value") { caches.allSatisfy { $0.peek(key) == "v" } }

@@ -24,7 +24,7 @@ import PeerCacheTestTraits
             let others = Array(cluster.peers[1...])
             let rows = Self.rows(isolated)
             let routing = isolated.cluster.table.routing
-            let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }
+            let keys = (0..<1_000).filter { routing.isOwned(rows.untyped.descriptor.hash($0.keyBytes)) }
             let key = keys[0]
             isolated.partition(from: others.compactMap(\.address))
             for peer in others {
@@ -34,7 +34,7 @@ import PeerCacheTestTraits
                 (try? await Self.rows(others[0]).set(key, "successor")) != nil
             }
 
-            let otherKey = rows.untyped.key(keys[1].keyBytes)
+            let otherKey = rows.untyped.descriptor.key(keys[1].keyBytes)
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 1_000_000_000)
             #expect(await OwnerLocks(cache: rows.untyped).lock([otherKey], with: lock) { _ in 0 }.isEmpty, "a transaction cannot begin")
             async let write = expectError(.peerUnreachable) { try await rows.set(key, "former owner") }
@@ -53,12 +53,12 @@ import PeerCacheTestTraits
             let owner = cluster.peers[0]
             let cache = Self.rows(cluster.peers[caller]).untyped
             let routing = owner.cluster.table.routing
-            let number = try #require((0..<1_000).first { routing.isOwned(cache.hash($0.keyBytes)) })
+            let number = try #require((0..<1_000).first { routing.isOwned(cache.descriptor.hash($0.keyBytes)) })
             try await Self.rows(owner).set(number, "old")
             let deadline = ClusterClock.monotonicNanoseconds + 20_000_000_000
             let locked = try #require(
                 await LockedKeys.retrying {
-                    try await LockedKeys([cache.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
+                    try await LockedKeys([cache.descriptor.key(number.keyBytes)], of: cache, .write, valueBytesMax: nil, deadline: deadline)
                 }
             )
             for peer in cluster.peers[2...] {
@@ -68,7 +68,10 @@ import PeerCacheTestTraits
             let generation = owner.engine.replicator.lease.generation
             async let isWritten = locked.writeIfLocked(.remove, to: number.keyBytes, isOverwrite: true)
             try await ClusterClock.sleep(for: .milliseconds(100))
-            #expect(Self.rows(owner).untyped.knownStamp(cache.key(number.keyBytes)) == locked.entries[number.keyBytes]?.version)
+            #expect(
+                Self.rows(owner).untyped.entries.knownStamp(cache.descriptor.key(number.keyBytes))
+                    == locked.entries[number.keyBytes]?.version
+            )
             try await withThrowingTaskGroup { group in
                 for peer in cluster.peers[2...] {
                     group.addTask { try await cluster.resume(peer) }
@@ -86,7 +89,7 @@ import PeerCacheTestTraits
             let others = Array(cluster.peers[1...])
             let rows = Self.rows(isolated)
             let routing = isolated.cluster.table.routing
-            let keys = Array((0...).lazy.filter { routing.isOwned(rows.untyped.hash($0.keyBytes)) }.prefix(3))
+            let keys = Array((0...).lazy.filter { routing.isOwned(rows.untyped.descriptor.hash($0.keyBytes)) }.prefix(3))
             for key in keys {
                 try await rows.set(key, "old")
             }
@@ -131,7 +134,8 @@ import PeerCacheTestTraits
             let keys = try caches(owner).map { cache in
                 try #require(
                     (0..<10_000).first {
-                        owner.cluster.table.routing.replicas(cache.untyped.hash($0.keyBytes), copies: 2) == minority.map(\.cluster.me)
+                        owner.cluster.table.routing.replicas(cache.untyped.descriptor.hash($0.keyBytes), copies: 2)
+                            == minority.map(\.cluster.me)
                     }
                 )
             }
@@ -139,7 +143,9 @@ import PeerCacheTestTraits
                 try await cache.set(key, "old")
                 try await eventually("the majority has a copy") {
                     majority.contains {
-                        caches($0).contains { $0.name == cache.name && $0.untyped.storedValue($0.untyped.key(key.keyBytes)) != nil }
+                        caches($0).contains {
+                            $0.name == cache.name && $0.untyped.entries.storedValue($0.untyped.descriptor.key(key.keyBytes)) != nil
+                        }
                     }
                 }
             }
@@ -179,7 +185,9 @@ import PeerCacheTestTraits
             let others = cluster.peers[2...]
             let engine = caller.engine
             let cache = Self.rows(caller).untyped
-            let number = try #require((0..<1_000).first { engine.cluster.table.routing.owner(cache.hash($0.keyBytes)) == owner.cluster.me })
+            let number = try #require(
+                (0..<1_000).first { engine.cluster.table.routing.owner(cache.descriptor.hash($0.keyBytes)) == owner.cluster.me }
+            )
             caller.partition(from: others.compactMap(\.address))
             for peer in others {
                 peer.partition(from: [caller.address].compactMap(\.self))
@@ -187,7 +195,7 @@ import PeerCacheTestTraits
             try await eventually("the caller's lease has lapsed") { !engine.replicator.lease.isHeld }
 
             engine.pendingRemovals.enqueue(
-                .older(OwnedKey(cache.key(number.keyBytes), of: cache), than: engine.cluster.makeStamp(above: .zero))
+                .older(OwnedKey(cache.descriptor.key(number.keyBytes), of: cache.descriptor), than: engine.cluster.makeStamp(above: .zero))
             )
             #expect(await !engine.pendingRemovals.drain(within: .seconds(1)))
             try await cluster.heal()

@@ -242,12 +242,18 @@ import PeerCacheTestTraits
             for key in 0..<50 {
                 let bytes = key.keyBytes
                 let untyped = caches[0].untyped
-                let hash = untyped.hash(bytes)
+                let hash = untyped.descriptor.hash(bytes)
                 let isOwnedByOther = peers[1].cluster.table.routing.isOwned(hash)
                 // The peer may need a moment to release the slot. It may still have the slot, because the peers kept two replicas of every
                 // slot until this cache was registered with `copies: 1`.
                 try await eventually(isOwnedByOther ? "the peer has the slot" : "the peer has released the slot") {
-                    switch await untyped.fetch(untyped.key(bytes), from: peers[1].cluster.me, timeout: .init(.seconds(5))) {
+                    let fetched = await untyped.cluster.fetch(
+                        untyped.descriptor.key(bytes),
+                        of: untyped.descriptor,
+                        from: peers[1].cluster.me,
+                        timeout: .init(.seconds(5))
+                    )
+                    return switch fetched {
                     case .unknown:
                         !isOwnedByOther
                     case .absent:
@@ -314,17 +320,17 @@ import PeerCacheTestTraits
             var changed: [Int] = []
             for key in 0..<Self.keys where changed.count < 50 {
                 let bytes = key.keyBytes
-                let hash = untyped.hash(bytes)
+                let hash = untyped.descriptor.hash(bytes)
                 guard engine.cluster.routing.isOwned(hash) else { continue }
                 let content: Content =
                     changed.count.isMultiple(of: 2) ? .tombstone() : .value(.init(string: "new \(key)"), ttl: nil, isFill: false)
-                _ = untyped.owner.store(KeyOwner.Write(content: content), to: untyped.key(bytes))
+                _ = untyped.owner.store(KeyOwner.Write(content: content), to: untyped.descriptor.key(bytes))
                 engine.replicator.missed(hash, by: peers[1].cluster.me)
                 changed.append(key)
             }
             try await eventually("the replica has fetched the missed writes") {
                 changed.enumerated().allSatisfy { position, key in
-                    let stored = caches[1].untyped.storedValue(caches[1].untyped.key(key.keyBytes))
+                    let stored = caches[1].untyped.entries.storedValue(caches[1].untyped.descriptor.key(key.keyBytes))
                     return position.isMultiple(of: 2) ? stored == nil : stored?.bytes == .init(string: "new \(key)")
                 }
             }

@@ -42,8 +42,8 @@ import PeerCacheTestTraits
     private func collidingKeys(at peer: CachePeer) -> [Int] {
         let sessions = Self.sessions(peer).untyped
         let expiring = Self.expiring(peer).untyped
-        let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.hash($0.keyBytes)) })
-        return Array((0...).lazy.filter { buckets.contains(BucketIndex(hash: expiring.hash($0.keyBytes))) }.prefix(100))
+        let buckets = Set(Self.sessionKeys.map { BucketIndex(hash: sessions.descriptor.hash($0.keyBytes)) })
+        return Array((0...).lazy.filter { buckets.contains(BucketIndex(hash: expiring.descriptor.hash($0.keyBytes))) }.prefix(100))
     }
 
     private func writeAndExpire(_ keys: [Int], in cluster: TestCluster) async throws {
@@ -84,7 +84,7 @@ import PeerCacheTestTraits
             let keys = collidingKeys(at: first)
             try await Self.sessions(first).setMany(Self.entries(Self.sessionKeys, 1))
             try await writeAndExpire(keys, in: cluster)
-            let bucket = BucketIndex(hash: Self.expiring(first).untyped.hash(keys[0].keyBytes))
+            let bucket = BucketIndex(hash: Self.expiring(first).untyped.descriptor.hash(keys[0].keyBytes))
             try #require(first.engine.store.watermark(of: bucket) > .zero, "the expiry has raised the watermark")
 
             try await cluster.join()
@@ -151,7 +151,7 @@ import PeerCacheTestTraits
             let other = cluster.peers[1]
             let cache = Self.sessions(owner).untyped
             let routing = owner.cluster.table.routing
-            let candidates = Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(100))
+            let candidates = Array((0...).lazy.filter { routing.isOwned(cache.descriptor.hash($0.keyBytes)) }.prefix(100))
             try await Self.sessions(other).setMany(Self.entries(candidates, 0))
             try await cluster.pause(owner)
             async let joined = cluster.join()
@@ -160,7 +160,7 @@ import PeerCacheTestTraits
             }
             let newcomer = cluster.peers[3]
             func movedKeys() -> [Int] {
-                candidates.filter { other.cluster.table.routing.owner(cache.hash($0.keyBytes)) == newcomer.cluster.me }
+                candidates.filter { other.cluster.table.routing.owner(cache.descriptor.hash($0.keyBytes)) == newcomer.cluster.me }
             }
             try await eventually("the new peer owns some of the counters") { !movedKeys().isEmpty }
             let keys = movedKeys()

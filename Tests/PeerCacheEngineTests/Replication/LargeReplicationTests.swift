@@ -18,19 +18,19 @@ import Testing
             let slower = cluster.peers[1]
             let carts = Self.carts(owner)
             let routing = owner.cluster.table.routing
-            let ownedKeys = (0..<100).filter { routing.isOwned(carts.untyped.hash($0.keyBytes)) }
+            let ownedKeys = (0..<100).filter { routing.isOwned(carts.untyped.descriptor.hash($0.keyBytes)) }
             let key = try #require(ownedKeys.first)
 
             try await cluster.pause(slower)
             try await carts.set(key, [UInt8](repeating: 1, count: WireLimits.chunkBytes + 1))
-            #expect(carts.untyped.replicator.counts.dirty == 0)
+            #expect(carts.untyped.owner.replicator.counts.dirty == 0)
 
             // The journal must keep the write until the slower replica has it.
             try await ClusterClock.sleep(for: .milliseconds(300))
-            #expect(carts.untyped.writes.journal.count == 1)
+            #expect(carts.untyped.owner.writes.journal.count == 1)
 
             try await cluster.resume(slower)
-            try await eventually("the write is replicated") { carts.untyped.writes.journal.count == 0 }
+            try await eventually("the write is replicated") { carts.untyped.owner.writes.journal.count == 0 }
             #expect(slower.snapshot().caches["carts"]?.entries == 1)
         }
     }
@@ -41,7 +41,7 @@ import Testing
         try await withTestCluster(3, configure: configure, prepare: { _ = Self.carts($0) }) { cluster in
             let carts = Self.carts(cluster.peers[0])
             let routing = cluster.peers[0].cluster.table.routing
-            let ownedKeys = (0..<200).filter { routing.isOwned(carts.untyped.hash($0.keyBytes)) }
+            let ownedKeys = (0..<200).filter { routing.isOwned(carts.untyped.descriptor.hash($0.keyBytes)) }
             let value = [UInt8](repeating: 1, count: WireLimits.chunkBytes * 3 / 2)
 
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -50,8 +50,8 @@ import Testing
                 }
                 try await group.waitForAll()
             }
-            #expect(carts.untyped.replicator.counts.dirty == 0)
-            #expect(carts.untyped.replicator.awaitedLargeBytes.withLock { $0 } == 0)
+            #expect(carts.untyped.owner.replicator.counts.dirty == 0)
+            #expect(carts.untyped.owner.replicator.awaitedLargeBytes.withLock { $0 } == 0)
             for peer in cluster.peers {
                 try await eventually("the peer has every value") { peer.snapshot().caches["carts"]?.entries == 12 }
             }

@@ -27,7 +27,7 @@ import PeerCacheTestTraits
     private func keys(_ count: Int, ownedBy peer: CachePeer) -> [Int] {
         let cache = Self.sessions(peer).untyped
         let routing = peer.cluster.table.routing
-        return Array((0...).lazy.filter { routing.isOwned(cache.hash($0.keyBytes)) }.prefix(count))
+        return Array((0...).lazy.filter { routing.isOwned(cache.descriptor.hash($0.keyBytes)) }.prefix(count))
     }
 
     private func set(_ keys: some Sequence<Int>, to value: Int, at peer: CachePeer) async throws {
@@ -130,7 +130,7 @@ import PeerCacheTestTraits
                 async let write = expectError(.peerUnreachable) { try await cache.set(key, 1) }
                 try await expectError(.peerUnreachable) { try await increment(key, at: peer) }
                 _ = try await (read, write)
-                #expect(cache.untyped.storedValue(cache.untyped.key(key.keyBytes)) == nil)
+                #expect(cache.untyped.entries.storedValue(cache.untyped.descriptor.key(key.keyBytes)) == nil)
             }
         }
     }
@@ -294,14 +294,17 @@ import PeerCacheTestTraits
             // Simulate a write that is only partly replicated when the owner crashes. The third replica has the write, but the owner's
             // successor does not.
             for key in keys {
-                let third = peers[0].cluster.table.routing.replicas(Self.sessions(peers[0]).untyped.hash(key.keyBytes), copies: 3)[2]
+                let third = peers[0].cluster.table.routing.replicas(
+                    Self.sessions(peers[0]).untyped.descriptor.hash(key.keyBytes),
+                    copies: 3
+                )[2]
                 let cache = Self.sessions(try #require(peers.first { $0.cluster.me == third })).untyped
-                let hashed = cache.key(key.keyBytes)
-                try await eventually("the replica has the first write") { cache.storedValue(hashed) != nil }
-                var newer = try #require(cache.storedValue(hashed))
+                let hashed = cache.descriptor.key(key.keyBytes)
+                try await eventually("the replica has the first write") { cache.entries.storedValue(hashed) != nil }
+                var newer = try #require(cache.entries.storedValue(hashed))
                 newer.bytes = ByteBuffer(string: "2")
                 newer.stamp = peers[0].cluster.makeStamp(above: newer.stamp)
-                #expect(cache.applyReplicated(newer, as: hashed))
+                #expect(cache.entries.applyReplicated(newer, as: hashed))
             }
             try await cluster.kill(peers[0])
             #expect(try await values(keys, at: peers[1]) == [2])
@@ -314,9 +317,9 @@ import PeerCacheTestTraits
             let keys = keys(50, ownedBy: peers[0])
             try await set(keys, to: 1, at: peers[0])
             for cache in peers[1...].map({ Self.sessions($0).untyped }) {
-                for key in keys.map({ cache.key($0.keyBytes) }) {
+                for key in keys.map({ cache.descriptor.key($0.keyBytes) }) {
                     try await eventually("the replica is evicted") {
-                        key.withView { cache.store.drop(cache.id(key.hash), $0.bytes.bytes) }
+                        key.withView { cache.entries.store.drop(cache.descriptor.id(key.hash), $0.bytes.bytes) }
                     }
                 }
             }
@@ -358,7 +361,9 @@ import PeerCacheTestTraits
                     _ = large(joiner)
                     try await withGracefulShutdown(joiner) {
                         try await eventually("the owner has released keys") {
-                            keys.contains { large(owner).untyped.storedValue(large(owner).untyped.key($0.keyBytes)) == nil }
+                            keys.contains {
+                                large(owner).untyped.entries.storedValue(large(owner).untyped.descriptor.key($0.keyBytes)) == nil
+                            }
                         }
                         connection.releaseReservation(bytes: capacity)
                         var hits = 0
@@ -404,12 +409,12 @@ import PeerCacheTestTraits
             try await waitUntilSettled(peers)
             let ownersRouting = peers[0].cluster.table.routing
             let other = caches[1].untyped
-            let key = try #require((0..<100).first { ownersRouting.isOwned(other.hash($0.keyBytes)) })
+            let key = try #require((0..<100).first { ownersRouting.isOwned(other.descriptor.hash($0.keyBytes)) })
             try await caches[0].set(key, "v")
-            if case .absent = await other.joinLoad(other.key(key.keyBytes), callerCanLoad: false) {
+            if case .absent = await other.keyLoader.joinLoad(other.descriptor.key(key.keyBytes), intent: .get) {
                 Issue.record("The key was reported missing.")
             }
-            let answer: KeyOwner.LocalRead<FoundValue> = other.owner.read(other.hash(key.keyBytes), ownersRouting) { nil }
+            let answer: KeyOwner.LocalRead<FoundValue> = other.owner.read(other.descriptor.hash(key.keyBytes), ownersRouting) { nil }
             if case .absent = answer {
                 Issue.record("An outdated routing table was trusted.")
             }

@@ -32,20 +32,20 @@ import Testing
         let atOwner = cache(peers[0])
         let routing = peers[0].cluster.table.routing
         let order = peers.map(\.cluster.me)
-        let candidates = (0..<500).filter { routing.replicas(atOwner.untyped.hash($0.keyBytes), copies: 3) == order }
+        let candidates = (0..<500).filter { routing.replicas(atOwner.untyped.descriptor.hash($0.keyBytes), copies: 3) == order }
         let keys = Array(candidates.prefix(count))
         for key in keys {
             try await atOwner.set(key, "old")
         }
-        try await eventually("the values are replicated") { atOwner.untyped.writes.journal.count == 0 }
+        try await eventually("the values are replicated") { atOwner.untyped.owner.writes.journal.count == 0 }
         return keys
     }
 
     /// Delivers a write to only one replica. `nil` is a removal.
     private func deliver(_ value: String?, for key: Int, to replica: CachePeer) {
         let cache = Self.carts(replica).untyped
-        let hashedKey = cache.key(key.keyBytes)
-        let stamp = replica.cluster.makeStamp(above: cache.knownStamp(hashedKey))
+        let hashedKey = cache.descriptor.key(key.keyBytes)
+        let stamp = replica.cluster.makeStamp(above: cache.entries.knownStamp(hashedKey))
         let content: Content =
             if let value {
                 .value(ByteBuffer(string: value), ttl: nil, isFill: false)
@@ -53,21 +53,23 @@ import Testing
                 .tombstone()
             }
         let result = hashedKey.withView { key in
-            content.withView { cache.apply($0, to: key, stamp: stamp) }
+            content.withView { cache.entries.apply($0, to: key, stamp: stamp) }
         }
         #expect(result == .stored)
     }
 
     private func evict(_ key: Int, from replica: CachePeer) {
         let cache = Self.carts(replica).untyped
-        let wasStored = cache.key(key.keyBytes).withView { cache.store.drop(cache.id($0.hash), $0.bytes.bytes) }
+        let wasStored = cache.descriptor.key(key.keyBytes).withView {
+            cache.entries.store.drop(cache.descriptor.id($0.hash), $0.bytes.bytes)
+        }
         #expect(wasStored)
     }
 
     private func markStale(_ replica: CachePeer, by owner: CachePeer) {
         let placement = owner.cluster.table.routing.placement
         let slots = Slot.all.filter { placement.owner(of: $0) == owner.cluster.me }
-        Self.carts(replica).untyped.replicator.handle(.missed(SlotSet(slots), reportedBy: owner.cluster.me))
+        Self.carts(replica).untyped.owner.replicator.handle(.missed(SlotSet(slots), reportedBy: owner.cluster.me))
     }
 
     @Test func acknowledgedWritesSurviveIfBothReplicasAreStale() async throws {
@@ -118,7 +120,7 @@ import Testing
             let keys = try await storeOldValues(count: 1, in: Self.carts, peers)
             try await cluster.pause(peers[0])
             markStale(peers[1], by: peers[0])
-            Self.carts(peers[2]).untyped.replicator.handle(.returned)
+            Self.carts(peers[2]).untyped.owner.replicator.handle(.returned)
             try await cluster.kill(peers[0])
 
             #expect(try await Self.carts(peers[1]).get(keys[0]) == nil)
@@ -154,14 +156,14 @@ import Testing
                 return batch
             }
 
-            let unanswered = await cache.replicator.finish(batch(announcing: keys[0]), from: PeerID(high: 1, low: 1))
+            let unanswered = await cache.owner.replicator.finish(batch(announcing: keys[0]), from: PeerID(high: 1, low: 1))
             #expect(!unanswered.isComplete)
-            #expect(cache.storedValue(cache.key(keys[0].keyBytes)) != nil)
+            #expect(cache.entries.storedValue(cache.descriptor.key(keys[0].keyBytes)) != nil)
 
             let absentKey = -1
-            _ = await cache.replicator.finish(batch(announcing: absentKey), from: peers[0].cluster.me)
-            let removal = cache.key(absentKey.keyBytes).withView {
-                cache.store.lastRemoval(cache.id($0.hash), $0.bytes.bytes, now: cache.cluster.clock.tick())
+            _ = await cache.owner.replicator.finish(batch(announcing: absentKey), from: peers[0].cluster.me)
+            let removal = cache.descriptor.key(absentKey.keyBytes).withView {
+                cache.entries.store.lastRemoval(cache.descriptor.id($0.hash), $0.bytes.bytes, now: cache.cluster.clock.tick())
             }
             #expect(removal?.cause == .notStored)
         }

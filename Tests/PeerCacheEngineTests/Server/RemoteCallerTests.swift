@@ -78,7 +78,7 @@ import PeerCacheTestTraits
             try await eventually("the loads run") { loader.running == ["a", "b", "c"] }
             // A local caller also waits for one of the keys.
             async let other = cache.get("b")
-            try await eventually("the load is shared") { cache.untyped.counters.value(.coalescedWaits) == 1 }
+            try await eventually("the load is shared") { cache.untyped.statistics.counters.value(.coalescedWaits) == 1 }
             cancel(connection, id: 5)
             try await eventually("two loads are cancelled") { loader.running == ["b"] }
             loader.release("b")
@@ -129,10 +129,10 @@ import PeerCacheTestTraits
             try await ScriptedPeer.join(peer, weight: 0) { scripted, connection in
                 let inbound = try #require(peer.cluster.directory.connection(to: scripted.id))
                 let reply = Reply(id: 1, connection: inbound)
-                let ticket = try #require(peer.engine.callers.addWaiter(cache.untyped, for: reply))
+                let ticket = try #require(peer.engine.callers.addWaiter(cache.untyped.keyLoader, for: reply))
                 connection.close(.leaving)
                 try await eventually("the connection is closed") { !peer.engine.callers.isAwaited(ticket, for: reply) }
-                #expect(peer.engine.callers.addWaiter(cache.untyped, for: reply) == nil)
+                #expect(peer.engine.callers.addWaiter(cache.untyped.keyLoader, for: reply) == nil)
                 #expect(!peer.engine.callers.start(reply) {})
             }
         }

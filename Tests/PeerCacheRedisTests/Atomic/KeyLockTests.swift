@@ -111,17 +111,17 @@ import PeerCacheTestTraits
         try await withPorts(2) { peers, _ in
             let cache = ByteCache(peers[0], "zero").cache
             let owner = ByteCache(peers[1], "zero").cache
-            let owned = keys.map(cache.key).filter { cache.cluster.table.routing.owner($0.hash) == owner.cluster.me }
+            let owned = keys.map(cache.descriptor.key).filter { cache.cluster.table.routing.owner($0.hash) == owner.cluster.me }
             try #require(owned.count >= 3)
             let connection = try #require(cache.cluster.directory.connection(to: owner.cluster.me))
             let token = KeyLock.makeToken()
             func post(isLock: Bool, _ keys: ArraySlice<HashedKey>) {
                 let request: Request = isLock ? .lock(token: token, waitMilliseconds: 60_000, isReadOnly: false) : .unlock(token: token)
-                connection.post(cache.message(request, body: KeyBatch(prefixOf: keys).encoded))
+                connection.post(cache.descriptor.message(request, body: KeyBatch(prefixOf: keys).encoded))
             }
             // The lock request locks the first key and then blocks on the second key. Meanwhile, an unlock request arrives for all keys
             // except the second. When the lock request continues, it must not leave those keys locked.
-            let queue = owner.updateQueue
+            let queue = owner.owner.updateQueue
             let deadline = ClusterClock.monotonicNanoseconds + 60_000_000_000
             let blocker = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: deadline)
             #expect(await queue.acquire(owned[1].bytes, blocker))

@@ -89,7 +89,9 @@ import PeerCacheTestTraits
             )
             #expect(!locked.mayHaveExpiredEarly)
             try await perform(.join, peers, .init()) {
-                try await eventually("the locks have expired") { peers.allSatisfy { !ByteCache($0, "zero").cache.updateQueue.hasLocks } }
+                try await eventually("the locks have expired") {
+                    peers.allSatisfy { !ByteCache($0, "zero").cache.owner.updateQueue.hasLocks }
+                }
                 if !usesTotalTimeout {
                     #expect(locked.mayHaveExpiredEarly)
                 }
@@ -168,7 +170,7 @@ import PeerCacheTestTraits
             try await eventually("the port is listening") { port.address != nil }
             try await RespClient.connected(to: port.address) { client in
                 try await client.write(["MSET"] + (0..<count).flatMap { ["k\($0)", "1"] })
-                try await eventually("the writes have started") { cache.cache.counters.value(.sets) > 0 }
+                try await eventually("the writes have started") { cache.cache.statistics.counters.value(.sets) > 0 }
             }
             await services.triggerGracefulShutdown()
             try await stopped

@@ -89,7 +89,7 @@ import PeerCacheTestTraits
         try await withPorts(3, options: .strict) { peers, _ in
             let key = Array("k".utf8)
             let isReleased = Lock(false)
-            let queues = peers.dropFirst().map { ByteCache($0, "zero").cache.updateQueue }
+            let queues = peers.dropFirst().map { ByteCache($0, "zero").cache.owner.updateQueue }
             let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: false, deadline: ClusterClock.monotonicNanoseconds + 60_000_000_000)
             for queue in queues {
                 #expect(await queue.acquire(key, lock))
@@ -138,8 +138,8 @@ import PeerCacheTestTraits
                 try await client.expect("MGET a b c", .list([.string("1"), .null, .null]))
             }
             let untyped = ByteCache(peers[0], "zero").cache
-            let hits = untyped.counters.value(.ownHits) + untyped.counters.value(.peerHits)
-            let misses = untyped.counters.misses
+            let hits = untyped.statistics.counters.value(.ownHits) + untyped.statistics.counters.value(.peerHits)
+            let misses = untyped.statistics.counters.misses
             #expect(hits == 1)
             #expect(misses == 2)
         }

@@ -74,7 +74,7 @@ import Testing
         let peer = try CachePeer.alone()
         let cache = peer.cache("rows", key: Int.self, value: String.self, codec: codec) { _ in "row" }
         try await cache.expect(1, "row")
-        #expect(cache.untyped.counters.value(.decodeFailures) == 1)
+        #expect(cache.untyped.statistics.counters.value(.decodeFailures) == 1)
         #expect(cache.nearValue(1) == nil)
         try await cache.expect(1, "row")
     }

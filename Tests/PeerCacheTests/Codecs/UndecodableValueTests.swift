@@ -35,12 +35,12 @@ import Testing
 
     /// Writes to every replica without suspending, so that a codec can place the write between a read and its reload.
     private static func write(_ plan: String, to id: Int, on replicas: [UntypedCache]) {
-        let key = replicas[0].key(id.keyBytes)
-        let latest = replicas.map { $0.knownStamp(key) }.max() ?? Stamp.zero
+        let key = replicas[0].descriptor.key(id.keyBytes)
+        let latest = replicas.map { $0.entries.knownStamp(key) }.max() ?? Stamp.zero
         let stamp = replicas[0].cluster.makeStamp(above: latest)
         let value = FoundValue(bytes: ByteBuffer(string: plan), stamp: stamp, ttlMilliseconds: nil, source: .own)
         for replica in replicas {
-            replica.applyReplicated(value, as: key, ttl: nil)
+            replica.entries.applyReplicated(value, as: key, ttl: nil)
         }
     }
 
@@ -65,7 +65,7 @@ import Testing
         try await cache.set(1, "team")
         try await cache.touch(1, ttl: .seconds(60))
         try await cache.update(1) { (plan: inout String?) -> Void in plan?.append("+") }
-        let stored = cache.untyped.storedValue(cache.untyped.key(Int(1).keyBytes))
+        let stored = cache.untyped.entries.storedValue(cache.untyped.descriptor.key(Int(1).keyBytes))
         #expect(stored?.bytes == ByteBuffer(string: "team"))
 
         try await cache.update(1) { (plan: inout String?) -> Void in plan = "free" }
@@ -214,7 +214,7 @@ import Testing
         _ = try await cache.getIfPresent(1)
         _ = try await cache.touch(1)
         _ = cache.peek(1)
-        #expect(cache.untyped.counters.value(.decodeFailures) == 5)
+        #expect(cache.untyped.statistics.counters.value(.decodeFailures) == 5)
         let warnings = log.lines.filter { $0.hasPrefix("warning Failed to decode") }
         #expect(warnings.count == 1)
     }

@@ -71,9 +71,9 @@ import PeerCacheTestTraits
             let caches = cluster.peers.map { $0.cache("c", key: Int.self, value: Int.self) }
             try await cluster.settle()
             try await caches[0].set(1, 1)
-            let key = caches[0].untyped.key(1.keyBytes)
+            let key = caches[0].untyped.descriptor.key(1.keyBytes)
             let id = caches[0].untyped.cluster.table.routing.owner(key.hash)
-            let queue = try #require(caches.first { $0.untyped.cluster.me == id }).untyped.updateQueue
+            let queue = try #require(caches.first { $0.untyped.cluster.me == id }).untyped.owner.updateQueue
             let first = await queue.acquireUpdateLock(key.bytes, isWanted: true)
             for cache in caches {
                 #expect(try await cache.getIfPresent(1) == 1)

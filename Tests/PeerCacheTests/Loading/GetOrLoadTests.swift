@@ -37,7 +37,7 @@ import PeerCacheTestTraits
     /// Waits until at least `count` reads across all peers have joined a running load.
     private func waitForCoalescedReads(_ fixture: LoadingFixture, _ count: Int) async throws {
         try await eventually("\(count) reads have joined a load") {
-            fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) } >= count
+            fixture.caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) } >= count
         }
     }
 
@@ -45,7 +45,7 @@ import PeerCacheTestTraits
         try await LoadingFixture.with(kind, hasLoader: false) { fixture in
             for key in 0..<6 {
                 let gate = Gate()
-                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) }
                 let readers = (0..<9).map { number in
                     Task { try await fixture.caches[number % fixture.caches.count].getOrLoad(key) { "from \(try await gate.wait())" } }
                 }
@@ -65,7 +65,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let blocked = Gate()
                 let next = Gate()
-                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[key % fixture.caches.count].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "next \(try await next.wait())" } } }
@@ -86,14 +86,16 @@ import PeerCacheTestTraits
     /// the read must not simply report a miss. While the read was waiting, the key may have been written or may have moved to another peer.
     @Test(arguments: [true, false]) func readThatSharesACancelledGetOrLoadDoesNotMiss(isOwner: Bool) async throws {
         try await LoadingFixture.with(.fast, hasLoader: false) { fixture in
-            let cache = try #require(fixture.caches.first { $0.untyped.replicator.isServing($0.untyped.hash(1.keyBytes)) == isOwner })
+            let cache = try #require(
+                fixture.caches.first { $0.untyped.owner.replicator.isServing($0.untyped.descriptor.hash(1.keyBytes)) == isOwner }
+            )
             let untyped = cache.untyped
-            let key = untyped.key(1.keyBytes)
-            guard case .lease(let lease) = await untyped.joinLoad(key, callerCanLoad: true) else { throw Failure() }
-            async let read = untyped.joinLoad(key, callerCanLoad: false)
+            let key = untyped.descriptor.key(1.keyBytes)
+            guard case .lease(let lease) = await untyped.keyLoader.joinLoad(key, intent: .getOrLoad) else { throw Failure() }
+            async let read = untyped.keyLoader.joinLoad(key, intent: .get)
             try await waitForCoalescedReads(fixture, 1)
             try await cache.set(1, "row")
-            _ = await untyped.end(lease, of: key, .abandoned)
+            _ = await untyped.leaseHolder.end(lease, of: key, .abandoned)
             switch await read {
             case .value(let value):
                 #expect(isOwner)
@@ -112,7 +114,7 @@ import PeerCacheTestTraits
             fixture.source.answers(.value("row"))
             for key in 0..<4 {
                 let gate = Gate()
-                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { (try? await gate.wait()).map { "\($0)" } } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 let readers = fixture.caches.map { cache in Task { try await cache.get(key) } }
@@ -132,7 +134,7 @@ import PeerCacheTestTraits
             for key in 0..<6 {
                 let blocked = Gate()
                 let never = Gate()
-                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.counters.value(.coalescedWaits)) }
+                let before = fixture.caches.reduce(0) { $0 + Int($1.untyped.statistics.counters.value(.coalescedWaits)) }
                 let first = Task { try await fixture.caches[0].getOrLoad(key) { "\(try await blocked.wait())" } }
                 try await eventually("the closure is running") { blocked.calls == 1 }
                 let others = fixture.caches.map { cache in Task { try await cache.getOrLoad(key) { "\(try await never.wait())" } } }
@@ -249,7 +251,9 @@ import PeerCacheTestTraits
                 try await eventually("the third peer has joined") {
                     next.readiness.isReady && peers.allSatisfy { $0.snapshot().memberCount == 3 }
                 }
-                let key = try #require((0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.hash($0.keyBytes)) })
+                let key = try #require(
+                    (0..<1_000).first { peers[0].cluster.table.routing.isOwned(caches[0].untyped.descriptor.hash($0.keyBytes)) }
+                )
                 holder = Task { try await leaving.getOrLoad(key) { "\(try await gate.wait())" } }
                 try await eventually("the closure is running") { gate.calls == 1 }
                 others = caches.map { cache in Task { try await cache.getOrLoad(key) { "next" } } }

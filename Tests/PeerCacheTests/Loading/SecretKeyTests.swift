@@ -38,7 +38,7 @@ import PeerCacheTestTraits
         let peer = try CachePeer.alone()
         _ = peer.register("sessions", options: .init(keysAreSecret: true, throwsIfUnreachable: true), types: .untyped, loader: nil)
         let cache = peer.cache("sessions", key: String.self, value: String.self)
-        #expect(cache.untyped.keysAreSecret)
-        #expect(cache.untyped.throwsIfUnreachable)
+        #expect(cache.untyped.descriptor.keysAreSecret)
+        #expect(cache.untyped.descriptor.throwsIfUnreachable)
     }
 }

@@ -192,7 +192,7 @@ import PeerCacheTestTraits
             }[0]
             try await eventually("all peers are ready") { peers.allSatisfy { $0.readiness.isReady } }
             #expect(try await strict.getMany([1]) == [1: 1])
-            let reads = strict.untyped.metrics.operations.reading(.getMany)
+            let reads = strict.untyped.statistics.metrics.operations.reading(.getMany)
             #expect(reads.count == 1, "the duration includes the load")
             #expect(reads.nanoseconds >= 30_000_000, "the duration includes the load")
             let fast = peers.map { $0.cache("fast", key: Int.self, value: Int.self, options: .init(nearFor: .zero)) }[0]

@@ -188,7 +188,7 @@ import PeerCacheTestTraits
                 _ = cache(app, wanted)
                 for (joining, host) in [(app, peers[0]), (node, node)] {
                     try await join(joining) {
-                        let options = host.engine.caches["c"]?.options as? CacheOptions
+                        let options = host.engine.caches["c"]?.descriptor.options as? CacheOptions
                         return options?.tier == wanted.tier && options?.acrossRegions == wanted.acrossRegions
                     }
                 }
@@ -210,7 +210,7 @@ import PeerCacheTestTraits
         )
         cache.hostOptions = options
         _ = try #require(peer.engine.plugins.all.first as? CacheHosting).host(cache)
-        return try #require(peer.engine.caches["C"]?.options as? CacheOptions).memoryMax?.bytes
+        return try #require(peer.engine.caches["C"]?.descriptor.options as? CacheOptions).memoryMax?.bytes
     }
 
     @Test func olderPeersNeitherHideNorEraseAnnouncedOptions() async throws {

@@ -13,9 +13,9 @@ import Testing
         let cache = try #require(peer.engine.caches["sessions"])
         let marker = SessionKeys(id).removalMarker
         let lock = KeyLock(token: KeyLock.makeToken(), isReadOnly: true, deadline: Int64.max / 2)
-        let isLocked = await cache.updateQueue.acquire(marker, lock)
+        let isLocked = await cache.owner.updateQueue.acquire(marker, lock)
         try #require(isLocked)
-        return { cache.updateQueue.release(marker, lock.token) }
+        return { cache.owner.updateQueue.release(marker, lock.token) }
     }
 
     @Test func writeBackCannotUndoALogoutWhoseMarkerFailsOnce() async throws {

@@ -100,11 +100,11 @@ struct LoadingFixture: Sendable {
     func storeOnAllPeers(_ value: String, _ key: Int = 1, secondsAgo seconds: UInt64) {
         let clock = (peers[0].cluster.clock.reading() >> 16 - seconds * 1000) << 16
         for cache in caches {
-            let key = cache.untyped.key(key.keyBytes)
-            let ttl = cache.untyped.options.ttl
+            let key = cache.untyped.descriptor.key(key.keyBytes)
+            let ttl = cache.untyped.descriptor.options.ttl
             _ = key.withView { key in
                 ByteBuffer(string: value).withUnsafeReadableBytes {
-                    cache.untyped.apply(.value($0, ttl: ttl, .explicit), to: key, stamp: Stamp(clock: clock, origin: 1))
+                    cache.untyped.entries.apply(.value($0, ttl: ttl, .explicit), to: key, stamp: Stamp(clock: clock, origin: 1))
                 }
             }
         }

@@ -79,9 +79,12 @@ import Testing
                 try await mend(server)
                 try await expectUp(peers)
                 try await pass(.seconds(2), "two seconds after")
-                let hits = caches.map { $0.untyped.counters.value(.tierHits) }
+                let hits = caches.map { $0.untyped.statistics.counters.value(.tierHits) }
                 try await pass(.seconds(2), "later")
-                #expect(zip(caches, hits).contains { $0.untyped.counters.value(.tierHits) > $1 }, "there are no tier hits after recovery")
+                #expect(
+                    zip(caches, hits).contains { $0.untyped.statistics.counters.value(.tierHits) > $1 },
+                    "there are no tier hits after recovery"
+                )
             } catch {
                 source.stop()
                 throw error

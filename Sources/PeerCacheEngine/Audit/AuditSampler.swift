@@ -1,0 +1,36 @@
+/// Remembers recently read keys that this peer owns, so that the ``Auditor`` can check them. Reads add to it, and audits empty it.
+final class AuditSampler: Sendable {
+    /// The size of the table, and therefore the most keys in one sample.
+    static let keysMax = 1024
+
+    /// Each cell holds the upper half of a recently read key's hash, or zero. A key overwrites any other key in its cell.
+    private let recentReads = AtomicWords(count: AuditSampler.keysMax)
+    /// Selects the cell of each key. It changes with every round, so that a hot key does not keep displacing the same other keys.
+    private let multiplier = Atomic<UInt32>(0x9E37_79B1)
+
+    /// Records a read of a key that this peer owns. This takes no lock, and writes nothing if the key is already in the table.
+    func recordRead(_ keyHash: UInt64) {
+        let hash = UInt32(keyHash >> 32)
+        let cell = recentReads.base + Int((hash &* multiplier.load(ordering: .relaxed)) >> 22)
+        let word = 1 << 32 | UInt64(hash)
+        if cell.pointee.load(ordering: .relaxed) != word {
+            cell.pointee.store(word, ordering: .relaxed)
+        }
+    }
+
+    /// Removes up to `count` hashes from the table, starting at the cell `cursor`, and advances the cursor.
+    func takeSample(of count: Int, from cursor: inout Int) -> [UInt32] {
+        var hashes: [UInt32] = []
+        var seen: Set<UInt32> = []
+        for _ in 0..<Self.keysMax where hashes.count < count {
+            let word = recentReads.base[cursor].exchange(0, ordering: .relaxed)
+            let hash = UInt32(truncatingIfNeeded: word)
+            if word != 0, seen.insert(hash).inserted {
+                hashes.append(hash)
+            }
+            cursor = (cursor + 1) % Self.keysMax
+        }
+        multiplier.store(multiplier.load(ordering: .relaxed) &* 0x9E37_79B1, ordering: .relaxed)
+        return hashes
+    }
+}

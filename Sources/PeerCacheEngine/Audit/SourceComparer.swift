@@ -1,0 +1,120 @@
+/// Compares cached entries with the data source, for the ``Auditor`` and for the test kit.
+package final class SourceComparer: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    private let replicator: Replicator
+    private let pendingRemovals: PendingRemovals
+    private let entries: CacheEntries
+    private let inputs: InputTracker
+    private let fallbackLoader: FallbackLoader
+    private let consistency: any Consistency
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        replicator: Replicator,
+        pendingRemovals: PendingRemovals,
+        entries: CacheEntries,
+        inputs: InputTracker,
+        fallbackLoader: FallbackLoader,
+        consistency: any Consistency
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.replicator = replicator
+        self.pendingRemovals = pendingRemovals
+        self.entries = entries
+        self.inputs = inputs
+        self.fallbackLoader = fallbackLoader
+        self.consistency = consistency
+    }
+
+    /// Returns the key's fresh value or cached absence, if this peer serves the key.
+    package func ownedEntry(_ key: HashedKey) async -> AuditedEntry? {
+        guard cluster.routing.isOwned(key.hash), !pendingRemovals.covers(key, of: cache) else { return nil }
+        // The owner of a key in a strict cache may have missed a write, so ask a quorum.
+        if cache.isStrict {
+            return (try? await consistency.readCached(key)).map { AuditedEntry(bytes: $0.bytes, stamp: $0.stamp) }
+        }
+        guard replicator.isServing(key.hash) else { return nil }
+        if let found = entries.storedValue(key) {
+            return AuditedEntry(bytes: found.bytes, stamp: found.stamp)
+        }
+        guard let info = key.withView(entries.storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
+        return AuditedEntry(bytes: nil, stamp: info.stamp)
+    }
+
+    /// Returns the next stored keys that this peer owns, in the order of their hashes, and advances `cursor` past them. The cursor wraps
+    /// around. A call visits about 65,536 of the store's entries at most, so it may return fewer keys even if there are more.
+    func ownedKeys(upTo count: Int, from cursor: inout UInt32) -> [HashedKey] {
+        guard count > 0 else { return [] }
+        let own = store.usage(of: cache.index)
+        let all = store.memory
+        let share = min(1, Double(count * cache.copies) / Double(own.entries + 1), 65_536 / Double(all.entries + all.tombstones + 1))
+        let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max)))
+        let routing = cluster.routing
+        let owned = store.cachedKeys(of: cache.index, hashes: cursor...last).map(cache.key).filter { routing.isOwned($0.hash) }
+        let keys = Array(owned.sorted { $0.hash < $1.hash }.prefix(count))
+        cursor = (owned.count > count ? UInt32(keys[count - 1].hash >> 32) : last) &+ 1
+        return keys
+    }
+
+    /// Runs the loader without storing or sharing its result. The call is subject to `loadTimeout` and `limits.loadsMax`, but does not
+    /// count as a load in the metrics.
+    /// - Returns: `nil` if the cache has no loader, or if the loader's result is not meant to be cached.
+    package func readSource(_ key: HashedKey) async throws -> AuditedEntry? {
+        guard let loader = cache.loader else { return nil }
+        let stamp = cluster.makeStamp(above: .zero)
+        let source = Lock<AuditedEntry?>(nil)
+        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes, placement: stamp.clock)
+        let miss = SingleFlight.Miss(key: loadKey, lease: stamp, latestKnownStamp: .zero) { [cluster, name = cache.name] _ in
+            do {
+                let result = try await LoadContext(depth: 1).run {
+                    try await cluster.traceLoad(cache: name) { try await loader.load(key.bytes, nil) }
+                }
+                guard let result else { return .refused }
+                if result.isStored {
+                    source.withLock { $0 = AuditedEntry(bytes: result.value?.bytes, stamp: stamp) }
+                }
+                return .absent()
+            } catch {
+                return .failed(error)
+            }
+        }
+        _ = try inputs.readOutcome(of: await fallbackLoader.fallbackLoads.load(miss))
+        return source.withLock { $0 }
+    }
+
+    package func differs(_ entry: AuditedEntry, from source: AuditedEntry) -> Bool {
+        guard let cached = entry.bytes, let current = source.bytes, cached != current else {
+            return entry.bytes != source.bytes
+        }
+        let versions = [cached, current].map { bytes in bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 } }
+        // If the cached value has the higher version, the loader has read a database replica that lags.
+        if cache.types.isVersioned, versions[0] > versions[1] {
+            return false
+        }
+        return cache.loader?.areEqual(cached, current) == false
+    }
+
+    /// Runs the loader again, and returns whether it agrees with its `earlier` result and still differs from the entry. Call this some time
+    /// after the earlier load. Otherwise, every value that contains the time of its load would be reported.
+    package func isStale(_ entry: AuditedEntry, of key: HashedKey, earlier: AuditedEntry) async throws -> Bool {
+        try await readSource(key).map { !differs(earlier, from: $0) && differs(entry, from: $0) } ?? false
+    }
+
+    /// Formats a key for a report, unless the cache's keys are secret.
+    package func describe(_ key: HashedKey) -> String {
+        (cache.keysAreSecret ? nil : cache.loader?.describeKey(key.bytes)) ?? KeyText(key.bytes, isSecret: cache.keysAreSecret).description
+    }
+}
+
+/// A cached value or absence, or the result of reading the data source.
+package struct AuditedEntry: Sendable {
+    /// The encoded value, or `nil` if the key has no value.
+    let bytes: ByteBuffer?
+    let stamp: Stamp
+}

@@ -1,0 +1,48 @@
+/// The errors that name a cache.
+extension CacheDescriptor {
+    /// Converts an unsuccessful or unexpected response into the error to throw.
+    package func error(of response: Response, from other: PeerID) -> any Error {
+        switch response {
+        case .unanswered(.cancelled):
+            CancellationError()
+        case .unanswered(.overloaded):
+            EngineError(
+                .overloaded,
+                "Too many requests or bytes are queued or in flight to peer \(other). Send less at once, or raise `memory`, an eighth of "
+                    + "which is reserved for data in flight."
+            )
+        case .loadFailed(let text):
+            EngineError(.loadFailed, "The loader of cache \"\(name)\" threw on peer \(other): \(text)")
+        case .timedOut(let text):
+            EngineError(.loadTimedOut, "On peer \(other): \(text)")
+        case .rejected(.overloaded):
+            EngineError(.overloaded, "Peer \(other) is overloaded.")
+        case .rejected(.incompatible):
+            EngineError(
+                .incompatibleCache,
+                "Cache \"\(name)\" (\(types)) has different types on peer \(other). Rename the new cache and set its `replaces`."
+            )
+        case .rejected(.unsupported):
+            EngineError(
+                .incompatibleCache,
+                "Peer \(other) runs an older version of PeerCache that does not support this operation. Upgrade it."
+            )
+        case .rejected(.valueTooLarge):
+            EngineError(.valueTooLarge, "Peer \(other) rejected the value as too large.")
+        case .noLoader:
+            EngineError(.incompatibleCache, "Peer \(other) has not registered cache \"\(name)\". Register the same caches on all peers.")
+        case .rejected(.shuttingDown):
+            EngineError(.shuttingDown, "Peer \(other) is shutting down.")
+        default:
+            EngineError(.peerUnreachable, "Unexpected response from peer \(other): \(response.status.map { "\($0)" } ?? "none").")
+        }
+    }
+
+    package var updateUnsupportedError: EngineError {
+        EngineError(
+            .invalidConfiguration,
+            "Cache \"\(name)\" is strict (readFrom + ackedBy > copies), so it does not support atomic updates. Use a fast cache "
+                + "for values that are updated in place, with copies 3 and ackedBy 2 if they must survive a crash."
+        )
+    }
+}

@@ -1,0 +1,141 @@
+/// A cache's identity and options, and the facts that follow from them. It holds no entries and calls no other component.
+package final class CacheDescriptor: Sendable {
+    /// The limit for ``nearMilliseconds``, which lets it be added to a time without overflowing.
+    private static let nearMillisecondsMax: UInt64 = 1 << 47
+
+    package let name: String
+    package let nameBytes: [UInt8]
+    package let index: CacheIndex
+    package let types: CacheTypes
+    package let typeFingerprint: UInt32
+    package let secret: HashSecret
+    /// The application's loader.
+    package let loader: ErasedLoader?
+    /// The error that every operation throws if the cache's registration was invalid.
+    package let failure: (any Error)?
+
+    package let options: any CacheSettings
+    /// `copies` and `ackedBy` are copied from `options`, because every request reads them and access through the existential is slow.
+    package let copies: Int
+    package let ackedBy: Int
+    /// The quorum sizes of a strict cache, or `nil` for a primary-backup cache.
+    package let quorumSizes: QuorumSizes?
+    /// Whether the near cache is used. It is off after a failed registration, because existing entries may have a different value type.
+    package let usesNear: Bool
+    /// The cache's `nearFor`.
+    let nearMilliseconds: UInt64
+    /// Whether values are mutable objects, in which case each reader gets its own instance.
+    package let copiesObjects: Bool
+    /// The stale window: how long a value is kept after it expires, in store ticks of 64 ms.
+    package let staleWindow: UInt32
+    /// The point in a value's lifetime after which a read triggers a refresh, or `nil` if values are not refreshed.
+    let refreshPoint: RefreshPoint?
+    package let jitter: Jitter
+    /// Whether a stored result, such as a stale value or a cached absence, may be returned instead of the loader's result.
+    let mayServeStale: Bool
+    /// The timeout for requests that may run a loader on another peer.
+    package let remoteLoadTimeout: RequestTimeout
+    let hasBackingStore: Bool
+    package let hasLaggingSource: Bool
+    /// These options are enabled if any registration enables them. See ``enableOptions(keysAreSecret:throwsIfUnreachable:)``.
+    private let hasSecretKeys: Atomic<Bool>
+    private let requiresResponse: Atomic<Bool>
+
+    init(_ definition: CacheDefinition, requestTimeout: Duration) {
+        name = definition.name
+        nameBytes = Array(definition.name.utf8)
+        index = definition.index
+        types = definition.types
+        typeFingerprint = definition.types.fingerprint
+        secret = definition.secret
+        loader = definition.loader
+        failure = definition.failure
+
+        let options = definition.options
+        self.options = options
+        copies = options.copies
+        ackedBy = options.ackedBy
+        quorumSizes = definition.votes?.quorumSizes
+        usesNear = failure == nil && options.effectiveNearFor > .zero
+        nearMilliseconds = usesNear ? min(UInt64(options.effectiveNearFor.millisecondsRoundedUp), Self.nearMillisecondsMax) : 0
+        copiesObjects = types.hasObjects && !options.sharesObjects
+        staleWindow = options.staleWindowTicks
+        jitter = Jitter(options.ttlJitter)
+        remoteLoadTimeout = RequestTimeout(max(requestTimeout, options.loadTimeout + .seconds(1)))
+        hasBackingStore = definition.backingStore != nil
+        hasLaggingSource = definition.hasLaggingSource
+        hasSecretKeys = Atomic(options.keysAreSecret)
+        requiresResponse = Atomic(options.throwsIfUnreachable)
+
+        if let loader = definition.loader {
+            let keepsOldValues = options.staleWindowTicks > 0 || options.refreshAt != nil
+            let cachesAbsences = loader.returnsLoaded || options.absentFor > .zero
+            mayServeStale = keepsOldValues || cachesAbsences
+            refreshPoint = options.refreshAt.map { RefreshPoint($0) }
+        } else {
+            mayServeStale = false
+            refreshPoint = nil
+        }
+    }
+
+    package var isStrict: Bool { quorumSizes != nil }
+    package var keysAreSecret: Bool { hasSecretKeys.load(ordering: .relaxed) }
+    package var throwsIfUnreachable: Bool { requiresResponse.load(ordering: .relaxed) }
+
+    /// Enables the two options that session stores need for safety. They are the only options that an untyped registration can change on an
+    /// existing cache. This also applies if only other peers have registered that cache.
+    package func enableOptions(keysAreSecret: Bool, throwsIfUnreachable: Bool) {
+        if keysAreSecret {
+            hasSecretKeys.store(true, ordering: .relaxed)
+        }
+        if throwsIfUnreachable {
+            requiresResponse.store(true, ordering: .relaxed)
+        }
+    }
+
+    /// Whether the loader or the backing store may have a value that no peer has.
+    var hasDataSource: Bool { loader != nil || hasBackingStore }
+
+    package func hash(_ key: [UInt8]) -> UInt64 {
+        key.withUnsafeBytes { secret.hash($0) }
+    }
+
+    package func key(_ bytes: [UInt8]) -> HashedKey {
+        HashedKey(bytes: bytes, hash: hash(bytes))
+    }
+
+    package func id(_ hash: UInt64) -> KeyID {
+        KeyID(hash: hash, cache: index)
+    }
+
+    /// Returns a tombstone to write in place of `value` if `value` cannot be stored. The tombstone removes the key's old entry.
+    package func removal(by value: ByteBuffer) -> Content {
+        .tombstone(version: types.isVersioned ? value.withUnsafeReadableBytes { SourceVersion.read($0) } : nil)
+    }
+
+    /// Returns whether the sender of a request uses the same types for this cache.
+    /// - Parameter fingerprint: The fingerprint of the sender's types, or 0 if its cache is untyped.
+    package func acceptsFingerprint(types fingerprint: UInt32) -> Bool {
+        fingerprint == 0 || typeFingerprint == 0 || fingerprint == typeFingerprint
+    }
+
+    /// Returns the value's source version, or 0 if the cache is not versioned.
+    package func version(of found: FoundValue) -> UInt64 {
+        types.isVersioned ? found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) } ?? 0 : 0
+    }
+
+    package func message(_ request: Request, key: [UInt8] = [], content: Content? = nil, body: [UInt8] = []) -> Message {
+        Message(request, cache: nameBytes, fingerprint: typeFingerprint, key: key, content: content, body: body)
+    }
+
+    package var tagNames: TagNames { TagNames(cache: name, secret: secret) }
+
+    /// Whether near-cache entries can outlive `nearFor`. In a strict cache they cannot, because the owner does not see every write.
+    package var renewsNearEntries: Bool { usesNear && !isStrict }
+}
+
+extension OwnedKey {
+    package init(_ key: HashedKey, of cache: CacheDescriptor) {
+        self.init(cache: cache.index, bytes: key.bytes)
+    }
+}

@@ -1,0 +1,217 @@
+/// Reads and writes one cache's entries in the local store. It is the lowest layer of the engine, and does not check who owns a key.
+package final class CacheEntries: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    package let store: ByteStore
+
+    /// Whether this peer has stored a loaded value. The loader may have run on any peer.
+    let hasStoredLoadedValue = Atomic(false)
+
+    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+    }
+
+    /// Returns the TTL for a value that is stored now.
+    /// - Parameter explicitTTL: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
+    package func ttl(_ explicitTTL: Duration?, _ hash: UInt64) -> Duration? {
+        explicitTTL ?? cache.options.ttl.map { cache.jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
+    }
+
+    /// Returns `now` plus the stale window. The store keeps a value until its stale window ends, so a lookup with this later time finds
+    /// only fresh values.
+    func freshnessCutoff(at now: Tick) -> Tick {
+        now.later(by: cache.staleWindow)
+    }
+
+    /// Calls `body` with the key's entry, or returns `false` if the local store has no fresh value. `body` must not call the store, because
+    /// the store may be locked. This method is not generic, because a generic version is four times slower.
+    package func visitStored(
+        _ key: KeyView,
+        upTo limit: Int = .max,
+        orExpired: Bool = false,
+        withTags: Bool = false,
+        _ body: (EntryInfo, RawSpan) -> Void
+    ) -> Bool {
+        let now = orExpired ? cluster.clock.tick() : freshnessCutoff(at: cluster.clock.tick())
+        return store.visit(cache.id(key.hash), key.bytes.bytes, now: now, upTo: limit, withTags: withTags, body)
+    }
+
+    /// Returns a copy of the value in the local store.
+    /// - Parameter orExpired: Whether to also return an expired value that is still in its stale window. Its remaining TTL is zero.
+    package func storedValue(_ key: HashedKey, orExpired: Bool = false) -> FoundValue? {
+        var found: FoundValue?
+        var largeByteCount = 0
+        _ = key.withView { key in
+            visitStored(key, upTo: WireLimits.chunkBytes, orExpired: orExpired, withTags: true) { info, content in
+                guard content.byteCount == info.tagBytes + info.valueBytes else {
+                    largeByteCount = info.valueBytes
+                    return
+                }
+                content.withUnsafeBytes { content in
+                    let (tags, value) = info.split(content)
+                    found = self.found(ByteBuffer(bytes: value), ValueTags(tags) ?? .empty, info)
+                }
+            }
+        }
+        return largeByteCount > 0 ? storedLargeValue(key, byteCount: largeByteCount, orExpired: orExpired) : found
+    }
+
+    private func found(_ bytes: ByteBuffer, _ tags: ValueTags, _ info: EntryInfo) -> FoundValue {
+        let left = millisecondsLeft(info)
+        return FoundValue(bytes: bytes, stamp: info.stamp, ttlMilliseconds: left, source: .own, isExpired: left == 0, tags: tags)
+    }
+
+    /// Returns the entry's remaining TTL, rounded down, or `nil` if it does not expire.
+    package func millisecondsLeft(_ info: EntryInfo) -> UInt64? {
+        cluster.millisecondsLeft(info.withoutStaleWindow(cache.staleWindow).expiry)
+    }
+
+    /// Like ``storedValue(_:)``, but copies a large value directly into its final buffer.
+    /// - Parameter byteCount: The size of the value when it was last seen.
+    func storedLargeValue(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> FoundValue? {
+        var byteCount = byteCount
+        // Retry if a larger value replaces this one before it is copied.
+        for _ in 0..<3 {
+            var bytes = ByteBuffer()
+            var result = ReadResult.miss
+            bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
+                let now = cluster.clock.tick()
+                result = key.withView {
+                    store.copy(
+                        cache.id(key.hash),
+                        $0.bytes.bytes,
+                        into: target,
+                        now: orExpired ? now : freshnessCutoff(at: now),
+                        withTags: true
+                    )
+                }
+                return if case .hit(let info) = result {
+                    info.tagBytes + info.valueBytes
+                } else {
+                    0
+                }
+            }
+            switch result {
+            case .hit(let info):
+                let tags = bytes.readSlice(length: info.tagBytes)?.withUnsafeReadableBytes { ValueTags($0) }
+                return found(bytes, tags ?? .empty, info)
+            case .tooSmall(let info):
+                byteCount = info.tagBytes + info.valueBytes
+            case .miss:
+                return nil
+            }
+        }
+        return nil
+    }
+
+    package func storedInfo(_ key: KeyView) -> EntryInfo? {
+        store.entryInfo(cache.id(key.hash), key.bytes.bytes)
+    }
+
+    /// Returns the key's latest known stamp, which is the stamp of its entry, or the eviction watermark if it has none.
+    package func latestKnownStamp(_ key: KeyView) -> Stamp {
+        store.latestKnownStamp(cache.id(key.hash), key.bytes.bytes)
+    }
+
+    package func knownStamp(_ key: HashedKey) -> Stamp {
+        key.withView(latestKnownStamp)
+    }
+
+    /// Stores content under a new stamp. `makeStamp` receives the key's latest known stamp, and can return `nil` to cancel the write.
+    package func write(_ content: ContentView, to key: KeyView, makeStamp: (Stamp) -> Stamp?) -> (WriteResult, Stamp) {
+        let id = cache.id(key.hash)
+        let now = cluster.clock.tick()
+        return switch content {
+        case .value(let value, let ttl, _, let tags):
+            store.set(id, key.bytes.bytes, value: value.bytes, tags: tags, ttl: ttl, now: now, makeStamp: makeStamp)
+        case .tombstone(let version):
+            store.remove(id, key.bytes.bytes, version: version, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
+        // An absence is not expected here. Only loads produce absences, and loads store their results with `apply`.
+        case .absence:
+            store.remove(id, key.bytes.bytes, keepUntil: cluster.tombstoneExpiry(), now: now, makeStamp: makeStamp)
+        }
+    }
+
+    /// Stores content that is already stamped, unless the key's latest known stamp is newer.
+    package func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
+        let id = cache.id(key.hash)
+        let now = cluster.clock.tick()
+        // A fill is normally a loaded value, so it shows that the cache has a loader. But values from a backing store are fills too.
+        if case .value(_, _, .fill, _) = content, !cache.hasBackingStore, !hasStoredLoadedValue.load(ordering: .relaxed) {
+            hasStoredLoadedValue.store(true, ordering: .relaxed)
+        }
+        return switch content {
+        case .value(let value, let ttl, let kind, let tags):
+            store.apply(id, key.bytes.bytes, value: value.bytes, tags: tags, stamp: stamp, ttl: ttl, kind: kind, now: now)
+        case .tombstone(let version):
+            store.applyTombstone(id, key.bytes.bytes, version: version, stamp: stamp, keepUntil: cluster.tombstoneExpiry(), now: now)
+        case .absence(let ttl):
+            store.applyAbsence(id, key.bytes.bytes, stamp: stamp, ttl: ttl, now: now)
+        }
+    }
+
+    /// Stores a value from another replica under its original stamp. Returns `false` if this peer has or had a newer entry.
+    /// - Parameter ttl: The value's TTL, measured from its stamp.
+    @discardableResult
+    func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
+        key.withView { key in
+            Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags).withView { apply($0, to: key, stamp: found.stamp) }
+        } == .stored
+    }
+
+    /// Returns the value's full TTL, which is its age plus its remaining TTL.
+    package func ttl(of found: FoundValue) -> Duration? {
+        let age = cluster.ageMilliseconds(of: found.stamp)
+        return found.ttlMilliseconds.map { Duration(milliseconds: $0.addingReportingOverflow(age).partialValue) }
+    }
+
+    /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
+    /// - Parameter ttl: How long to cache the absence, or `nil` to use the cache's `absentFor`.
+    func absence(of key: HashedKey, ttl: Duration?) -> Content? {
+        let ttl = ttl ?? cache.options.absentFor
+        if ttl > .zero {
+            return .absence(ttl: ttl)
+        }
+        // Write a tombstone only if a value is stored. Tombstones for all unknown keys would evict the tombstones of real removals.
+        return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
+    }
+
+    func isOutdated(_ loaded: FoundValue, _ key: HashedKey) -> Bool {
+        guard cache.types.isVersioned, let stored = storedValue(key, orExpired: true) else { return false }
+        return cache.version(of: stored) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
+    }
+
+    /// Returns the cached absence or the value in the local store, even if the value has expired.
+    package func cachedResult(_ key: HashedKey) -> LoadResult? {
+        if let ttl = cachedAbsenceTTL(key) {
+            return .absent(ttlMilliseconds: ttl)
+        }
+        return storedValue(key, orExpired: true).map { .value($0) }
+    }
+
+    /// Returns the remaining TTL of the key's cached absence in milliseconds, or `nil` if no absence is cached.
+    func cachedAbsenceTTL(_ key: HashedKey) -> UInt64? {
+        guard let info = key.withView(storedInfo), info.isAbsence, !cluster.hasExpired(info.expiry) else { return nil }
+        return cluster.millisecondsLeft(info.expiry)
+    }
+
+    /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have shortened.
+    /// Otherwise, near-cache entries and derived values would outlive the entry.
+    package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
+        guard cache.hasLaggingSource, loaded.isStored else { return }
+        let info = key.withView(storedInfo)
+        loaded.ttlMilliseconds =
+            if let info, info.stamp == loaded.stamp {
+                millisecondsLeft(info)
+            } else {
+                0
+            }
+    }
+
+    /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.
+    func removalRecord(_ key: HashedKey) -> RemovalRecord? {
+        key.withView { store.lastRemoval(cache.id(key.hash), $0.bytes.bytes, now: freshnessCutoff(at: cluster.clock.tick())) }
+    }
+}

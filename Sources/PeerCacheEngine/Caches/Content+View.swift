@@ -1,0 +1,15 @@
+extension Content {
+    // This is defined in the engine, so that the compiler can specialize it for the write path.
+    package func withView<Result>(_ body: (ContentView) throws -> Result) rethrows -> Result {
+        switch self {
+        case .value(let value, let ttl, let isFill, let tags):
+            try tags.bytes.withUnsafeBytes { tags in
+                try value.withUnsafeReadableBytes { try body(.value($0, ttl: ttl, isFill ? .fill : .explicit, tags: tags)) }
+            }
+        case .tombstone(let version):
+            try body(.tombstone(version: version))
+        case .absence(let ttl):
+            try body(.absence(ttl: ttl))
+        }
+    }
+}

@@ -1,0 +1,18 @@
+/// The services that all caches of a peer share. ``UntypedCache`` gives each of its components the ones that it needs.
+struct PeerServices {
+    let cluster: Cluster
+    let store: ByteStore
+    let coherence: NearCoherence
+    let nearRenewer: NearRenewer
+    let replicator: Replicator
+    let writes: WriteTracking
+    let pendingRemovals: PendingRemovals
+    let links: CacheLinks
+    let dependencies: DependencyGraph
+    let tagForwarder: TagRemovalForwarder
+    let hotKeys: HotKeys
+    let lostSlots: LostSlotTracker
+    /// The tasks that run loaders, and their limit.
+    let loaders: TaskOwner
+    let loadsMax: Int
+}

@@ -1,0 +1,42 @@
+/// Batch reads.
+extension CacheClient {
+    /// Reads many keys at once. Keys whose result is `unresolved` must be read individually.
+    package func readMany(_ keys: KeyList) async throws -> [BatchResult] {
+        let fenced = fences.indicesNeedingFence(in: keys)
+        let recorder = inputs.beginRecordedRead()
+        var results =
+            if let nested = nestedBatchRead() {
+                try await nested.readMany(keys, reader: self)
+            } else {
+                try await consistency.readMany(keys, reader: self)
+            }
+        for index in fenced {
+            results[index] = .unresolved
+        }
+        guard let recorder else { return results }
+        for (index, result) in results.enumerated() {
+            switch result {
+            // Only an individual read tells an expired entry from a value that must not be stored.
+            case .cacheable(let value) where value.found.source == .peer && value.found.ttlMilliseconds == 0:
+                results[index] = .unresolved
+            // Only an individual read renews an input.
+            case .cacheable(let value) where cache.loader != nil && recorder.renewal?.applies(to: value.found) == true:
+                results[index] = .unresolved
+            case .cacheable(let value):
+                recorder.record(keys.hashes[index], in: inputs, value.found)
+            case .absent where cache.loader != nil && !cache.mayServeStale:
+                recorder.record(keys.hashes[index], in: inputs, nil)
+            // The recorder needs the value's tags and TTL, or the TTL of a cached absence, which only an individual read returns.
+            case .bytes, .absent, .unresolved:
+                results[index] = .unresolved
+            }
+        }
+        recorder.endRead()
+        return results
+    }
+
+    /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.
+    package func readDeadline(keyCount: Int) -> Int64 {
+        cache.loader == nil ? cluster.batchDeadline(keyCount: keyCount) : .max
+    }
+}

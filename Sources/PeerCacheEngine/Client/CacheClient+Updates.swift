@@ -1,0 +1,61 @@
+/// The caller's side of `update`. An update reads a key at its owner, and then writes the new value unless the key has changed meanwhile.
+extension CacheClient {
+    /// Updates a key's stored value without loading it. `decide` is called again after a conflicting write, and its errors are rethrown.
+    package func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
+        let startedAt = ClusterClock.monotonicNanoseconds
+        defer { statistics.metrics.operations.record(.set, since: startedAt) }
+        // An error from the application's closure is rethrown unchanged, and does not count as a cache failure.
+        var thrown: (any Error)?
+        do {
+            var deadline = try await preconditions.prepare(key)
+            let key = self.cache.key(key)
+            if pendingRemovals.covers(key, of: cache) {
+                deadline = min(deadline, cluster.makeDeadline().nanoseconds)
+                _ = try await Deadline.limit(to: deadline) { try await remove(key) }
+            }
+            let fence = fences.invalidationFence(for: key)
+            var hasWritten = false
+            var isAbsent = false
+            func decideChecked(_ found: FoundValue?) throws -> (UpdateAction, Result) {
+                let found = found.flatMap { fences.isInvalidated($0, of: key, by: fence) ? nil : $0 }
+                let (change, result): (UpdateAction, Result)
+                do {
+                    (change, result) = try Deadline.withoutLimit { try decide(found) }
+                } catch {
+                    thrown = error
+                    throw error
+                }
+                if case .write = change {
+                    hasWritten = true
+                }
+                isAbsent = found == nil
+                inputs.activeRecorder?.record(key.hash, in: inputs, found)
+                switch change {
+                case .keep, .write(.absence, _):
+                    break
+                case .write(.value(let bytes, _, _, _), _):
+                    try preconditions.checkSize(bytes)
+                    statistics.counters.add(.sets)
+                case .write(.tombstone(let version), _):
+                    guard cache.types.isVersioned == (version != nil) else {
+                        throw EngineError(
+                            .invalidConfiguration,
+                            "Cache \"\(cache.name)\" uses source versions, so a removal needs one. Call remove(_:sourceVersion:)."
+                        )
+                    }
+                    statistics.counters.add(.removes)
+                }
+                return (change, result)
+            }
+            let result = try await Deadline.limit(to: deadline) {
+                try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) { try await consistency.update(key, decideChecked) }
+            }
+            if isAbsent, !hasWritten, let recorder = inputs.activeRecorder {
+                await recorder.limitToCachedAbsence(of: key, in: inputs)
+            }
+            return result
+        } catch {
+            throw thrown ?? statistics.recordFailure(error)
+        }
+    }
+}

@@ -1,0 +1,163 @@
+/// Runs the application's reads and writes of one cache.
+///
+/// It does what primary-backup and strict caches have in common: it counts the operation, records inputs, and removes derived values. The
+/// cache's ``Consistency`` contacts the other peers.
+package final class CacheClient: KeyReader {
+    let cluster: Cluster
+    let cache: CacheDescriptor
+    let pendingRemovals: PendingRemovals
+    let statistics: CacheStatistics
+    let preconditions: CallPreconditions
+    let inputs: InputTracker
+    let fences: InvalidationFences
+    let derivedValues: DerivedValueRemover
+    let fallbackLoader: FallbackLoader
+    let consistency: any Consistency
+    let leaseHolder: LeaseHolder
+    let fencedReader: FencedReader
+    let inputRenewer: InputRenewer
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        pendingRemovals: PendingRemovals,
+        statistics: CacheStatistics,
+        preconditions: CallPreconditions,
+        inputs: InputTracker,
+        fences: InvalidationFences,
+        derivedValues: DerivedValueRemover,
+        fallbackLoader: FallbackLoader,
+        consistency: any Consistency,
+        leaseHolder: LeaseHolder,
+        fencedReader: FencedReader,
+        inputRenewer: InputRenewer
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.pendingRemovals = pendingRemovals
+        self.statistics = statistics
+        self.preconditions = preconditions
+        self.inputs = inputs
+        self.fences = fences
+        self.derivedValues = derivedValues
+        self.fallbackLoader = fallbackLoader
+        self.consistency = consistency
+        self.leaseHolder = leaseHolder
+        self.fencedReader = fencedReader
+        self.inputRenewer = inputRenewer
+    }
+
+    /// Reads a key. The value may come from the local store, from another peer or from the loader. Returns `nil` if the key has no value.
+    ///
+    /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
+    /// - Throws: The loader's error if the loader ran in this process, and otherwise ``EngineError`` or `CancellationError`.
+    package func read(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> FoundValue? {
+        let found: FoundValue?
+        var reason: WireMiss? = undecodable == nil ? nil : .undecodable
+        let recorder = inputs.beginRecordedRead()
+        switch try await outcome(key, intent: ReadIntent(loadedBy: .cache, undecodable: undecodable)) {
+        case .found(let stored):
+            if let recorder, let stored {
+                found = await inputRenewer.renewedInput(stored, of: key, for: recorder)
+            } else {
+                found = stored
+            }
+        // The owner has no loader, so it has granted the lease to this peer.
+        case .lease(let lease):
+            reason = reason ?? lease.miss
+            found = try await leaseHolder.load(key, under: lease, replacing: undecodable)
+        }
+        statistics.recordRead(key, found?.source ?? .absent, reason)
+        if let recorder, found == nil, cache.loader == nil {
+            await recorder.limitToCachedAbsence(of: key, in: inputs)
+        }
+        recorder?.endRead(of: key.hash, in: inputs, found)
+        return found
+    }
+
+    /// Reads a key for a caller that has its own way to load it. On a miss, the caller may receive the lease and must then load the key.
+    /// - Parameter undecodable: The stamp of a value that the caller could not decode. If the key still has it, a load replaces it.
+    package func readOrLease(_ key: HashedKey, replacing undecodable: Stamp? = nil) async throws -> ReadOutcome {
+        let outcome = try await outcome(key, intent: ReadIntent(loadedBy: .caller, undecodable: undecodable))
+        switch outcome {
+        case .found(let found):
+            statistics.recordRead(key, found?.source ?? .absent)
+        case .lease(let lease):
+            statistics.recordRead(key, .loaded, undecodable == nil ? lease.miss : .undecodable)
+        }
+        return outcome
+    }
+
+    /// Reads a key without loading it. The result is not near-cached, because the owner sends no invalidations for this kind of read.
+    package func readStored(_ key: HashedKey) async throws -> FoundValue? {
+        let recorder = inputs.beginRecordedRead()
+        let found = try await fencedReader.readCachedUncounted(key)
+        statistics.recordRead(key, found?.source ?? .absent)
+        if let recorder, found == nil {
+            await recorder.limitToCachedAbsence(of: key, in: inputs)
+        }
+        recorder?.endRead(of: key.hash, in: inputs, found)
+        return found
+    }
+
+    @inline(__always)
+    private func outcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        if let nested = nestedBatchRead() {
+            return try await nested.read(key, intent: intent)
+        }
+        return try await fencedReader.sharedOutcome(key, intent: intent)
+    }
+
+    /// Writes a value. If the value is too large, this removes the key and then throws, so that reads do not return the old value.
+    package func set(_ value: ByteBuffer, ttl: Duration?, tags: ValueTags = .empty, under key: HashedKey) async throws -> WriteReceipt {
+        let deadline = ClusterClock.monotonicNanoseconds + cluster.callTimeout
+        do {
+            try preconditions.checkSize(value)
+            statistics.counters.add(.sets)
+            let sequenceNumber = pendingRemovals.sequenceNumber
+            return try await derivedValues.changing(.keys([key.hash])) {
+                let written = try await consistency.write(.value(value, ttl: ttl, isFill: false, tags: tags), to: key)
+                pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
+                return written
+            }
+        } catch let error as any CodedError where error.kind == .valueTooLarge {
+            _ = try await Deadline.limit(to: deadline) {
+                try await derivedValues.changing(.keys([key.hash])) { try await consistency.write(cache.removal(by: value), to: key) }
+            }
+            throw error
+        }
+    }
+
+    package func remove(_ key: HashedKey, version: UInt64? = nil) async throws -> WriteReceipt {
+        statistics.counters.add(.removes)
+        let sequenceNumber = pendingRemovals.sequenceNumber
+        return try await derivedValues.changing(.keys([key.hash])) {
+            let written = try await consistency.write(.tombstone(version: version), to: key)
+            pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
+            return written
+        }
+    }
+
+    /// Records that a read returns `nil` for a key whose value it could not decode.
+    package func recordUndecodableMiss(_ key: HashedKey) {
+        statistics.recordMiss(key, .absent, .undecodable)
+        // The key does have a value, so other instances must not receive a value that was derived from this miss.
+        inputs.activeRecorder?.distrust()
+    }
+
+    /// Returns `nil` unless the cache has a batch loader and the current task belongs to a loader.
+    func nestedBatchRead() -> NestedBatchRead? {
+        guard let context = LoadContext.current else { return nil }
+        return NestedBatchRead(
+            in: context,
+            cluster: cluster,
+            cache: cache,
+            preconditions: preconditions,
+            inputs: inputs,
+            fallbackLoader: fallbackLoader,
+            consistency: consistency,
+            leaseHolder: leaseHolder,
+            fencedReader: fencedReader
+        )
+    }
+}

@@ -1,0 +1,48 @@
+/// The checks that run before each of the application's operations on a cache.
+package final class CallPreconditions: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+
+    init(cluster: Cluster, cache: CacheDescriptor) {
+        self.cluster = cluster
+        self.cache = cache
+    }
+
+    /// Waits until the peer has started. The wait counts against the call's timeout.
+    /// - Returns: The deadline for the rest of the call, to be passed to ``Deadline/limit(to:_:)``, or `.max` if there was no need to wait.
+    ///   Callers that already have a deadline ignore the result.
+    @discardableResult @inline(__always)
+    package func prepare() async throws -> Int64 {
+        if let failure = cache.failure {
+            throw failure
+        }
+        if cluster.lifecycle.isRunning {
+            return .max
+        }
+        let deadline = cluster.makeDeadline().nanoseconds
+        try await cluster.lifecycle.waitUntilStarted()
+        // Leave the call at least 100 ms, because a peer that has just started needs a few round trips to take over the key's slot.
+        return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
+    }
+
+    @discardableResult
+    package func prepare(_ key: [UInt8]) async throws -> Int64 {
+        let deadline = try await prepare()
+        guard key.count <= WireLimits.keyBytesMax else {
+            throw EngineError(
+                .keyTooLong,
+                "Cache \"\(cache.name)\": the key has \(key.count) bytes; the limit is \(WireLimits.keyBytesMax)."
+            )
+        }
+        return deadline
+    }
+
+    func checkSize(_ value: ByteBuffer) throws {
+        guard value.readableBytes <= cluster.valueBytesMax else {
+            throw EngineError(
+                .valueTooLarge,
+                "Cache \"\(cache.name)\": the encoded value has \(value.readableBytes) bytes; \(cluster.valueLimitDescription)"
+            )
+        }
+    }
+}

@@ -1,0 +1,96 @@
+/// Reads a key through the cache's ``Consistency``, and rejects a result that this process has already invalidated.
+///
+/// It does not count reads or record them as inputs, so the engine can also use it for reads that the application has not asked for.
+package final class FencedReader: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let pendingRemovals: PendingRemovals
+    private let statistics: CacheStatistics
+    private let inputs: InputTracker
+    private let fences: InvalidationFences
+    private let keyLoader: KeyLoader
+    private let fallbackLoader: FallbackLoader
+    private let consistency: any Consistency
+    private let leaseHolder: LeaseHolder
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        pendingRemovals: PendingRemovals,
+        statistics: CacheStatistics,
+        inputs: InputTracker,
+        fences: InvalidationFences,
+        keyLoader: KeyLoader,
+        fallbackLoader: FallbackLoader,
+        consistency: any Consistency,
+        leaseHolder: LeaseHolder
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.pendingRemovals = pendingRemovals
+        self.statistics = statistics
+        self.inputs = inputs
+        self.fences = fences
+        self.keyLoader = keyLoader
+        self.fallbackLoader = fallbackLoader
+        self.consistency = consistency
+        self.leaseHolder = leaseHolder
+    }
+
+    /// Returns the key's fresh value without loading it. The value must not be near-cached.
+    package func readCachedUncounted(_ key: HashedKey) async throws -> FoundValue? {
+        let isPending = pendingRemovals.covers(key, of: cache)
+        let fence = fences.invalidationFence(for: key)
+        var found = isPending ? nil : try await consistency.readCached(key)
+        if let value = found, fences.isInvalidated(value, of: key, by: fence) {
+            found = nil
+        }
+        found?.isCacheable = false
+        return found
+    }
+
+    /// Reads a key. If the key has to be loaded, all of its readers share one load.
+    @inline(__always)
+    func sharedOutcome(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        if !pendingRemovals.covers(key, of: cache) {
+            let fence = fences.invalidationFence(for: key)
+            var outcome = try await consistency.read(key, intent: intent)
+            if case .found(let found?) = outcome, found.stamp == intent.undecodable {
+                outcome = try await readReplacement(of: found, key, intent: intent)
+            }
+            guard let value = outcome.value, fences.isInvalidated(value, of: key, by: fence) else { return outcome }
+            if case .lease(let lease) = outcome {
+                _ = await leaseHolder.end(lease, of: key, .abandoned)
+            }
+        }
+        statistics.history.record(key.hash, .absent)
+        return try await fallbackLoader.loadLocally(key, intent: intent)
+    }
+
+    /// Has the key's owner load a replacement for a value. All readers that cannot decode the value share this load.
+    /// - Returns: The load's result or its lease. If the owner cannot replace the value, the outcome is that same value.
+    private func readReplacement(of found: FoundValue, _ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        let unchanged = ReadOutcome.found(found)
+        guard let peer = cluster.routing.owner(key.hash) else { return unchanged }
+        if peer == cluster.me {
+            let load = await keyLoader.loads.wait { keyLoader.joinReplacement(of: found.stamp, key, intent: intent, waiter: $0) }
+            return try inputs.readOutcome(of: load) ?? unchanged
+        }
+        let loadedBy: Request.Loader = intent.callerCanLoad ? .caller : .callerIfOwnerCannot
+        let request = cache.message(.getReplacement(of: found.stamp, loadedBy: loadedBy), key: key.bytes)
+        let response = await cluster.call(peer, request, timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
+        switch response {
+        case .value(var replacement, _, _):
+            replacement.isCacheable = false  // The owner has not registered this peer for invalidations.
+            return .found(replacement)
+        case .absent(_, _, let ttl):
+            return inputs.absentOutcome(ttlMilliseconds: ttl)
+        case .load(let number, let old, let reason):
+            return .lease(LoadLease(grantor: .remote(peer), number: number, old: old, miss: reason))
+        case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled):
+            throw cache.error(of: response, from: peer)
+        default:
+            return unchanged
+        }
+    }
+}

@@ -1,0 +1,83 @@
+/// Routes an operation to the key's owner. If that owner fails, it retries at the new owner. ``CallerOperation`` decides each step.
+package struct KeyRouter {
+    /// The cluster that receives the requests. It is either the cache's own cluster or the cluster of another region.
+    package let cluster: Cluster
+
+    package init(cluster: Cluster) {
+        self.cluster = cluster
+    }
+
+    package enum Attempt<Result> {
+        case done(Result)
+        /// - Parameter error: The error to throw if this was the last attempt. A read does not throw it, but falls back on the loader.
+        case failed(CallerOperation.Event, (any Error)? = nil)
+    }
+
+    /// - Parameter attempt: Performs one step. A step is a request to the owner, but reads can also fall back on replicas or the loader.
+    package func run<Result>(
+        _ kind: CallerOperation.Kind,
+        _ hash: UInt64,
+        _ attempt: (CallerOperation.Step, Routing, Deadline) async throws -> Attempt<Result>
+    ) async throws -> Result {
+        let timeout = cluster.defaultTimeout.nanoseconds
+        var now = ClusterClock.monotonicNanoseconds
+        var operation = CallerOperation(kind, timeout: timeout, now: now, limit: Deadline.limit)
+        var event = CallerOperation.Event.started
+        let deadline = cluster.makeDeadline(at: operation.deadline)
+        var digest: UInt64 = 0
+        var lastError: (any Error)?
+        while true {
+            let routing = cluster.routing
+            let owner = routing.owner(hash)
+            let step = operation.next(after: event, owner: owner, now: now)
+            switch step {
+            case .send, .readReplicas, .load:
+                digest = routing.digest
+                do {
+                    switch try await attempt(step, routing, deadline) {
+                    case .done(let result):
+                        return result
+                    case .failed(let next, let error):
+                        event = next
+                        lastError = error
+                    }
+                } catch {
+                    throw operation.isAmbiguous ? Self.indeterminate(error) : error
+                }
+            case .wait(let other, let nanoseconds):
+                event = .waited(
+                    wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds))
+                )
+                try Task.checkCancellation()
+            case .fail:
+                let error: any Error = owner == nil ? noOwnerError : lastError ?? noOwnerError
+                throw operation.isAmbiguous ? Self.indeterminate(error) : error
+            }
+            now = ClusterClock.monotonicNanoseconds
+        }
+    }
+
+    /// Converts an error to `.indeterminate`, for a write whose earlier attempt may have taken effect.
+    package static func indeterminate(_ error: any Error) -> any Error {
+        guard let kind = error.coded?.kind, kind != .indeterminate else { return error }
+        return EngineError(.indeterminate, "An earlier attempt got no response and may have taken effect.", underlying: error)
+    }
+
+    package var noOwnerError: EngineError {
+        EngineError(
+            .peerUnreachable,
+            cluster.isObserver
+                ? "This observer has not found any peer of the cluster. Check `discovery`."
+                : "No peer owns any slots. All peers have weight 0 or are leaving, or this peer is rejoining the cluster."
+        )
+    }
+
+    /// Handles a `notOwner` response. If the other peer has a different placement, the two synchronize their member lists.
+    package func refused(under placement: UInt64, by other: PeerID, _ routing: Routing) -> CallerOperation.Event {
+        let hasSamePlacement = placement == routing.digest
+        if !hasSamePlacement {
+            cluster.synchronize(with: other)
+        }
+        return .refused(hasSamePlacement: hasSamePlacement)
+    }
+}

@@ -1,0 +1,125 @@
+/// Updates, which read a key at its owner and then write it conditionally.
+extension PrimaryBackupCache {
+    /// Reads the key at its owner, calls `decide`, and writes the result if the key's latest known stamp is unchanged.
+    package func update<Result>(_ key: HashedKey, _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {
+        // A test can use this type to simulate a strict cache. Reject the update in that case, as a real strict cache would.
+        if cache.options.quorumSizes != nil {
+            throw cache.updateUnsupportedError
+        }
+        var wantsLock = false
+        return try await router.run(.update, key.hash) { step, routing, deadline -> KeyRouter.Attempt<Result> in
+            guard case .send(let owner) = step else {
+                return .failed(.refused(hasSamePlacement: true), notServingError)
+            }
+            let attempt =
+                owner == routing.me
+                ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)
+                : try await change(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, decide)
+            if case .failed(.conflict, _) = attempt {
+                wantsLock = true
+            }
+            return attempt
+        }
+    }
+
+    private func updateAsOwner<Result>(
+        _ key: HashedKey,
+        _ deadline: Deadline,
+        wantsUpdateLock: Bool,
+        _ decide: (FoundValue?) throws -> (UpdateAction, Result)
+    ) async throws -> KeyRouter.Attempt<Result> {
+        let lockToken = await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock, until: deadline.nanoseconds)
+        // After a timeout, a transaction may still hold the key's lock. Return early, so that `decide` never sees a partial transaction.
+        if keyOwner.updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken) {
+            return notServing()
+        }
+        guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else { return notServing() }
+        // Release the key's update lock if we return without writing.
+        defer { keyOwner.updateQueue.release(key.bytes, versioned.updateLock) }
+        let (change, result) = try decide(versioned.found)
+        guard case .write(let content, let preserved) = change else {
+            return .done(result)
+        }
+        let completed = key.withView {
+            keyOwner.inheritAttributes(content, preserving: preserved, of: $0, seen: versioned.latestKnownStamp)
+        }
+        guard let completed else { return conflict() }
+        let write = KeyOwner.Write(content: completed, versionedValue: versioned)
+        switch try await keyOwner.write(write, to: key, deadline: deadline).step {
+        case .replicate, .superseded:
+            return .done(result)
+        case .conflict, .tooLate:
+            return conflict()
+        case .refuse:
+            return notServing()
+        }
+    }
+
+    private func change<Result>(
+        _ key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline,
+        wantsUpdateLock: Bool,
+        _ decide: (FoundValue?) throws -> (UpdateAction, Result)
+    ) async throws -> KeyRouter.Attempt<Result> {
+        let versioned: VersionedValue
+        let message = cache.message(.readForUpdate(isReadOnly: false, wantsUpdateLock: wantsUpdateLock), key: key.bytes)
+        switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
+        case .versionedValue(let seen):
+            versioned = seen
+        case .rejected(.conflict):
+            return conflict()
+        case .notOwner(let placement):
+            return .failed(router.refused(under: placement, by: owner, routing), notServingError)
+        case let response:
+            return try unanswered(response, by: owner, mayHaveWritten: false)
+        }
+        var isWritten = false
+        defer {
+            if !isWritten {
+                releaseUpdateLock(versioned, of: key, to: owner)
+            }
+        }
+        let (change, result) = try decide(versioned.found)
+        guard case .write(let content, let preserved) = change else {
+            return .done(result)
+        }
+        isWritten = true
+        let request = Request.compareAndSet(
+            start: cluster.now,
+            expected: versioned.latestKnownStamp,
+            updateLock: versioned.updateLock,
+            preserving: preserved
+        )
+        switch await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline)) {
+        case .written(let stamp, _):
+            acknowledged(key, stamp, by: owner)
+        case .superseded(let stamp):
+            nearCache.dropNear(key, below: stamp)
+        case .rejected(.conflict), .rejected(.tooLate):
+            return conflict()
+        case .notOwner(let placement):
+            return .failed(router.refused(under: placement, by: owner, routing), notServingError)
+        case .timedOut:
+            throw keyOwner.unacknowledgedError
+        case let response:
+            return try unanswered(response, by: owner, mayHaveWritten: true)
+        }
+        return .done(result)
+    }
+
+    /// Releases the update lock at the owner without writing, so that other callers need not wait for it to expire.
+    func releaseUpdateLock(_ versioned: VersionedValue, of key: HashedKey, to owner: PeerID) {
+        if versioned.updateLock != 0 {
+            cluster.post(cache.message(.releaseUpdateLock(versioned.updateLock), key: key.bytes), to: owner)
+        }
+    }
+
+    private func conflict<Result>() -> KeyRouter.Attempt<Result> {
+        .failed(
+            .conflict,
+            EngineError(.overloaded, "Cache \"\(cache.name)\": the update failed after repeated conflicts. Nothing was changed.")
+        )
+    }
+}

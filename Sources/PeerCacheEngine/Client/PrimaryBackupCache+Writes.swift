@@ -1,0 +1,134 @@
+/// Writes, and the handling of requests that fail.
+extension PrimaryBackupCache {
+    package func write(_ content: Content, to key: HashedKey) async throws -> WriteReceipt {
+        try await write(content, to: key, olderThan: nil)
+    }
+
+    /// - Parameter written: `nil` for an ordinary write. A journal replay passes its write's stamp, and removes only older entries.
+    @inline(__always)
+    package func write(_ content: Content, to key: HashedKey, olderThan written: Stamp?) async throws -> WriteReceipt {
+        try await router.run(.write, key.hash) { step, routing, deadline -> KeyRouter.Attempt<WriteReceipt> in
+            guard case .send(let owner) = step else {
+                return .failed(.refused(hasSamePlacement: true), notServingError)
+            }
+            guard owner == routing.me else {
+                if written == nil {
+                    nearCache.dropNear(key, below: nil)
+                }
+                return try await write(content, to: key, olderThan: written, at: owner, routing, deadline)
+            }
+            let stored = try await keyOwner.write(KeyOwner.Write(content: content, olderThan: written), to: key, deadline: deadline)
+            if stored.step == .refuse {
+                return notServing()
+            }
+            return .done(WriteReceipt(stamp: stored.stamp, isCacheable: stored.status == .ok && replicator.isServing(key.hash)))
+        }
+    }
+
+    private func write(
+        _ content: Content,
+        to key: HashedKey,
+        olderThan written: Stamp?,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline
+    ) async throws -> KeyRouter.Attempt<WriteReceipt> {
+        if replicator.lease.isCutOff(from: owner) {
+            return notServing()
+        }
+        let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
+            let request = written.map { Request.removeOlder(than: $0) } ?? .write(start: start, fence: fence, usesNear: cache.usesNear)
+            return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
+        }
+        switch response {
+        case .written(let stamp, let nearNumber):
+            if written == nil {
+                acknowledged(key, stamp, by: owner)
+            }
+            return .done(WriteReceipt(stamp: stamp, isCacheable: cache.usesNear && coherence.mayCache(nearNumber, from: owner)))
+        case .superseded(let stamp):
+            nearCache.dropNear(key, below: stamp)
+            return .done(WriteReceipt(stamp: stamp, isCacheable: false))
+        case .notOwner(let placement):
+            return .failed(router.refused(under: placement, by: owner, routing), notServingError)
+        case .rejected(.tooLate):
+            return .failed(.tooLate, expiredError(for: owner))
+        case .timedOut:
+            throw keyOwner.unacknowledgedError
+        default:
+            return try unanswered(response, by: owner, mayHaveWritten: true)
+        }
+    }
+
+    /// Invalidates the near-cache entry after a remote owner has acknowledged a write, and journals the write if necessary.
+    package func acknowledged(_ key: HashedKey, _ stamp: Stamp, by owner: PeerID) {
+        nearCache.dropNear(key, below: stamp)
+        if CallerJournal.isNeeded(ackedBy: cache.ackedBy, copies: cache.copies) {
+            writes.journal.record(key, of: cache, stamp, at: owner)
+        }
+    }
+
+    /// Returns why the owner has not answered, or throws if the response ends the operation.
+    func unansweredReason(_ response: Response, of owner: PeerID) throws -> CallerOperation.TransportFailure {
+        switch response {
+        case .unanswered(.unreachable):
+            .unreachable
+        case .unanswered(.closed):
+            .closed
+        case .unanswered(.timedOut):
+            .timedOut
+        default:
+            throw cache.error(of: response, from: owner)
+        }
+    }
+
+    /// - Parameter mayHaveWritten: Whether the unanswered request was one that modifies the key.
+    package func unanswered<Result>(_ response: Response, by owner: PeerID, mayHaveWritten: Bool) throws -> KeyRouter.Attempt<Result> {
+        let reason = try unansweredReason(response, of: owner)
+        let mayHaveWritten = mayHaveWritten && reason != .unreachable
+        let failure: PeerCallError? =
+            if case .unanswered(let failure) = response {
+                failure
+            } else {
+                nil
+            }
+        guard !cluster.tasks.isStopped else {
+            guard mayHaveWritten else {
+                throw EngineError(.shuttingDown, "The peer has stopped.")
+            }
+            throw EngineError(
+                .indeterminate,
+                "This peer stopped before the key's owner (peer \(owner)) acknowledged the write.",
+                underlying: failure
+            )
+        }
+        let error =
+            mayHaveWritten
+            ? EngineError(.indeterminate, "The key's owner (peer \(owner)) did not acknowledge the write.", underlying: failure)
+            : EngineError(.peerUnreachable, "The key's owner (peer \(owner)) is unreachable, and no other peer has taken over.")
+        return .failed(.unanswered(reason, mayHaveWritten: mayHaveWritten), error)
+    }
+
+    private func expiredError(for owner: PeerID) -> EngineError {
+        EngineError(
+            .peerUnreachable,
+            "The key's owner (peer \(owner)) read the request after requestTimeout (\(cluster.requestTimeout)) had passed, or the clocks "
+                + "of the two peers differ by that much."
+        )
+    }
+
+    /// Returns a failed attempt for a key that this peer owns but cannot serve right now. The caller retries if a takeover is running or
+    /// the ownership lease has lapsed. The caller does not retry if this peer has not joined its cluster yet, because `prepare` has already
+    /// waited for the peer to join.
+    func notServing<Result>(canLoad: Bool = false) -> KeyRouter.Attempt<Result> {
+        let error = EngineError(.peerUnreachable, "This peer is not in contact with a majority of its cluster. Nothing was changed.")
+        guard replicator.lease.hasLapsed else {
+            return .failed(.refused(hasSamePlacement: true), replicator.lease.allowsWrites ? notServingError : error)
+        }
+        return .failed(canLoad || !cluster.lifecycle.hasJoined ? .notAuthoritative : .refused(hasSamePlacement: true), error)
+    }
+
+    package var notServingError: EngineError {
+        EngineError(.peerUnreachable, "The key was locked, or its owner was not ready to serve it in time. Nothing was changed.")
+    }
+}

@@ -1,0 +1,277 @@
+/// The caller's side of a primary-backup cache, in which a key's owner serves its reads and orders its writes
+/// (`protocol.md, "Primary-backup caches"`). The ``KeyRouter`` finds the owner. If that is this peer, the ``KeyOwner`` is called directly.
+package final class PrimaryBackupCache: Consistency {
+    let cluster: Cluster
+    let cache: CacheDescriptor
+    let store: ByteStore
+    let coherence: NearCoherence
+    let replicator: Replicator
+    let writes: WriteTracking
+    let entries: CacheEntries
+    let statistics: CacheStatistics
+    let nearCache: NearEntries
+    let inputs: InputTracker
+    let primaryResolver: PrimaryBackupResolver
+    let keyLoader: KeyLoader
+    let fallbackLoader: FallbackLoader
+    let keyOwner: KeyOwner
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        coherence: NearCoherence,
+        replicator: Replicator,
+        writes: WriteTracking,
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        nearCache: NearEntries,
+        inputs: InputTracker,
+        primaryResolver: PrimaryBackupResolver,
+        keyLoader: KeyLoader,
+        fallbackLoader: FallbackLoader,
+        keyOwner: KeyOwner
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.coherence = coherence
+        self.replicator = replicator
+        self.writes = writes
+        self.entries = entries
+        self.statistics = statistics
+        self.nearCache = nearCache
+        self.inputs = inputs
+        self.primaryResolver = primaryResolver
+        self.keyLoader = keyLoader
+        self.fallbackLoader = fallbackLoader
+        self.keyOwner = keyOwner
+    }
+
+    var router: KeyRouter { KeyRouter(cluster: cluster) }
+
+    /// Reads a key at its owner. If the owner is unresponsive, this falls back on the other replicas and then on the local loader.
+    package func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        let kind = CallerOperation.Kind.read(loads: intent.canLoad(in: cache), waitsForOwner: !intent.callerCanLoad && requiresResponse)
+        return try await router.run(kind, key.hash) { step, routing, deadline -> KeyRouter.Attempt<ReadOutcome> in
+            switch step {
+            case .send(let owner) where owner == routing.me:
+                return try await readAsOwner(key, intent: intent)
+            case .send(let owner):
+                return try await read(key, at: owner, routing, intent: intent, deadline)
+            case .readReplicas(let unresponsive):
+                if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
+                    return .done(.found(found))
+                }
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
+            case .load, .wait, .fail:
+                if cluster.isObserver, !intent.canLoad(in: cache), routing.placement.isEmpty {
+                    throw router.noOwnerError
+                }
+                statistics.history.record(key.hash, .absent, .ownerLost)
+                if !intent.callerCanLoad {
+                    try checkAnswered()
+                }
+                return .done(try await loadLocally(key, intent: intent))
+            }
+        }
+    }
+
+    /// Whether a read throws instead of returning a miss when no replica responds.
+    private var requiresResponse: Bool { cache.throwsIfUnreachable && cache.loader == nil }
+
+    /// Handles a miss that no replica has confirmed. It throws if the cache requires a response, and otherwise counts the miss.
+    private func checkAnswered() throws {
+        if requiresResponse {
+            throw EngineError(.peerUnreachable, "Cache \"\(cache.name)\": no replica of the key responded.")
+        }
+        inputs.activeRecorder?.distrust()
+        if cache.loader == nil {
+            statistics.unansweredReads.add(1, ordering: .relaxed)
+        }
+    }
+
+    private func readAsOwner(_ key: HashedKey, intent: ReadIntent) async throws -> KeyRouter.Attempt<ReadOutcome> {
+        switch keyOwner.read(key.hash, cluster.routing, intent: intent, lookUp: { keyOwner.storedValue(key) }) {
+        case .found(let found):
+            return .done(.found(found))
+        case .absent:
+            return .done(.found(nil))
+        case .takingOver:
+            let found = await withCheckedContinuation { continuation in
+                keyOwner.readFromTakeoverSource(key) { continuation.resume(returning: $0) }
+            }
+            if let found {
+                return .done(.found(found))
+            }
+            fallthrough
+        case .refused:
+            return notServing(canLoad: intent.canLoad(in: cache))
+        case .needsLoad:
+            break
+        }
+        let load = await keyLoader.joinLoad(key, intent: intent)
+        if case .tooLarge = load {
+            return .done(try await fallbackLoader.loadLocally(key, intent: intent))
+        }
+        return try inputs.readOutcome(of: load).map { .done($0) } ?? notServing(canLoad: intent.canLoad(in: cache))
+    }
+
+    private func read(
+        _ key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        intent: ReadIntent,
+        _ deadline: Deadline
+    ) async throws -> KeyRouter.Attempt<ReadOutcome> {
+        let loader = intent.requestedLoader(in: cache)
+        // An owner without a loader may still be slow, because it can be waiting for another caller's `getOrLoad`. So allow the full load
+        // timeout. The shorter request deadline applies only if the owner becomes unresponsive.
+        var callTimeout = cache.remoteLoadTimeout
+        if loader == .owner {
+            callTimeout.silenceDeadline = deadline.nanoseconds
+        }
+        let message = cache.message(.get(loadedBy: loader, usesNear: cache.usesNear), key: key.bytes)
+        let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
+        statistics.history.record(key.hash, ifMissed: response)
+        switch response {
+        case .value(var found, let nearNumber, _):
+            found.isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
+            return .done(.found(found))
+        case .absent(_, _, let ttl):
+            return .done(inputs.absentOutcome(ttlMilliseconds: ttl))
+        case .load(let number, let old, let miss):
+            return .done(.lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss)))
+        case .notOwner(let placement):
+            return .failed(router.refused(under: placement, by: owner, routing))
+        // An owner that is shutting down will soon have a successor.
+        case .rejected(.shuttingDown) where requiresResponse && !intent.callerCanLoad:
+            return .failed(.refused(hasSamePlacement: true))
+        case .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
+            return .done(try await loadLocally(key, intent: intent))
+        default:
+            return .failed(.unanswered(try unansweredReason(response, of: owner)))
+        }
+    }
+
+    /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
+    package func readCached(_ key: HashedKey) async throws -> FoundValue? {
+        try await router.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
+            step,
+            routing,
+            deadline -> KeyRouter.Attempt<FoundValue?> in
+            switch step {
+            case .send(let owner) where owner == routing.me:
+                guard let versioned = await keyOwner.readForUpdate(at: key) else { return notServing() }
+                return .done(versioned.found)
+            case .send(let owner):
+                return try await readStored(key, at: owner, routing, deadline)
+            case .readReplicas(let unresponsive):
+                if let found = try await readFromReplicas(key, routing, unresponsive: unresponsive, deadline: deadline) {
+                    return .done(found)
+                }
+                return .failed(.missedAtReplicas(wasOwnerConnected: cluster.isRecentlyConnected(unresponsive)))
+            case .load, .wait, .fail:
+                if cluster.tasks.isStopped {
+                    throw EngineError(.shuttingDown, "The peer has stopped.")
+                }
+                if cluster.isObserver, routing.placement.isEmpty {
+                    throw router.noOwnerError
+                }
+                try checkAnswered()
+                return .done(nil)
+            }
+        }
+    }
+
+    private func readStored(
+        _ key: HashedKey,
+        at owner: PeerID,
+        _ routing: Routing,
+        _ deadline: Deadline
+    ) async throws -> KeyRouter.Attempt<FoundValue?> {
+        let message = cache.message(.readForUpdate(isReadOnly: true, wantsUpdateLock: false), key: key.bytes)
+        switch await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true) {
+        case .versionedValue(let versioned):
+            releaseUpdateLock(versioned, of: key, to: owner)
+            return .done(versioned.found)
+        case .noLoader:
+            return .done(nil)  // The owner does not know the cache, so it has stored nothing.
+        case .rejected(.conflict):
+            return .failed(.conflict)
+        case .notOwner(let placement):
+            return .failed(router.refused(under: placement, by: owner, routing))
+        case .rejected(.shuttingDown):
+            return .failed(.refused(hasSamePlacement: true))  // The owner will soon have a successor.
+        case let response:
+            return .failed(.unanswered(try unansweredReason(response, of: owner)))
+        }
+    }
+
+    /// Runs the local loader because no other peer can provide the value. If the loader fails, this returns a replica's expired value.
+    private func loadLocally(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        do {
+            return try await fallbackLoader.loadLocally(key, intent: intent)
+        } catch {
+            guard let found = await expired(key) else { throw error }
+            return .found(found)
+        }
+    }
+
+    package func expired(_ key: HashedKey) async -> FoundValue? {
+        guard cache.staleWindow > 0,
+            let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
+        else { return nil }
+        if found.ttlMilliseconds == 0 {
+            statistics.counters.add(.expiredHits)
+        }
+        return found
+    }
+
+    /// Reads a key from its replicas when the owner is unresponsive. Replicas return only stored values and never load.
+    /// - Parameters:
+    ///   - unresponsive: The unresponsive owner to skip, or `nil` to try the owner too.
+    ///   - orExpired: Whether to accept an expired value.
+    private func readFromReplicas(
+        _ key: HashedKey,
+        _ routing: Routing,
+        unresponsive: PeerID? = nil,
+        orExpired: Bool = false,
+        deadline: Deadline
+    ) async throws -> FoundValue? {
+        if let unresponsive {
+            cluster.logger.debug(
+                "Key owner is not responding",
+                metadata: [LogKey.peer.rawValue: "\(unresponsive)", LogKey.cache.rawValue: "\(cache.name)"]
+            )
+        }
+        let message = cache.message(.getFromReplica(allowsExpired: orExpired), key: key.bytes)
+        let owner = unresponsive ?? routing.owner(key.hash)
+        // A replica may have missed an invalidation whose derived values are already removed, so only the owner can provide an input.
+        let isInput = inputs.activeRecorder != nil
+        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive && (!isInput || replica == owner) {
+            var found: FoundValue?
+            if replica == routing.me {
+                // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
+                let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
+                if primaryResolver.isLocalReplicaUsable(key.hash), isCurrent {
+                    found = entries.storedValue(key, orExpired: orExpired)
+                }
+            } else if case .value(let value, _, _) = await cluster.call(
+                replica,
+                message,
+                timeout: RequestTimeout(deadline),
+                failsIfUnresponsive: true
+            ) {
+                found = value
+            }
+            if var found {
+                found.source = .fallback  // This also applies to a value from the local store.
+                found.isCacheable = false  // A replica may lag behind its unresponsive owner.
+                return found
+            }
+            try Task.checkCancellation()
+        }
+        return nil
+    }
+}

@@ -1,0 +1,59 @@
+/// Describes a read of one key: who loads the key on a miss, and which stored values the caller cannot use.
+///
+/// The ``CacheClient`` creates it for a local caller, and a server creates it from a request. It then travels down to the ``KeyLoader``.
+package struct ReadIntent: Sendable {
+    package enum Loader: Sendable {
+        /// The cache's loader, if it has one.
+        case cache
+        /// The caller, which may be granted a ``LoadLease``.
+        case caller
+    }
+
+    package static var get: ReadIntent { ReadIntent(loadedBy: .cache) }
+    package static var getOrLoad: ReadIntent { ReadIntent(loadedBy: .caller) }
+
+    package let loadedBy: Loader
+    /// The stamp of a value that the caller could not decode. If the key still has that value, a load replaces it.
+    let undecodable: Stamp?
+    /// The latest stamp that the caller knows for the key. In a strict cache, a quorum has reported it.
+    package private(set) var known = Stamp.zero
+
+    package init(loadedBy: Loader, undecodable: Stamp? = nil) {
+        self.loadedBy = loadedBy
+        self.undecodable = undecodable
+    }
+
+    /// Describes another peer's read at the key's owner.
+    init(requestedWith loader: Request.Loader, in cache: CacheDescriptor) {
+        switch loader {
+        case .owner:
+            self = .get
+        case .caller:
+            self = .getOrLoad
+        case .callerIfOwnerCannot:
+            self = cache.loader == nil ? .getOrLoad : .get
+        }
+    }
+
+    package var callerCanLoad: Bool { loadedBy == .caller }
+
+    /// Whether the caller or this peer's loader can load the key.
+    package func canLoad(in cache: CacheDescriptor) -> Bool {
+        callerCanLoad || cache.loader != nil
+    }
+
+    /// Returns the same read by a caller that has seen `stamp`.
+    package func knowing(_ stamp: Stamp) -> ReadIntent {
+        var copy = self
+        copy.known = stamp
+        return copy
+    }
+
+    /// Returns the loader to name in a request to the key's owner.
+    func requestedLoader(in cache: CacheDescriptor) -> Request.Loader {
+        if callerCanLoad {
+            return .caller
+        }
+        return cache.loader == nil ? .owner : .callerIfOwnerCannot
+    }
+}

@@ -1,0 +1,157 @@
+/// Removes the values that other caches have derived from this cache, after it has changed (`protocol.md, "Dependencies"`).
+package final class DerivedValueRemover: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    package let dependencies: DependencyGraph
+    private let dependencyNode: DependencyGraph.Node
+
+    init(cluster: Cluster, cache: CacheDescriptor, dependencies: DependencyGraph, dependencyNode: DependencyGraph.Node) {
+        self.cluster = cluster
+        self.cache = cache
+        self.dependencies = dependencies
+        self.dependencyNode = dependencyNode
+    }
+
+    /// Runs a write, and then removes the values that were derived from the changed entries. A cache without dependents pays only for
+    /// three atomic loads.
+    /// - Parameters:
+    ///   - change: Evaluated after the write. Returns `nil` if nothing was written.
+    ///   - deadline: The deadline of the whole call, in monotonic nanoseconds. The default is that of a single-key call.
+    @inline(__always)
+    package func changing<Result>(
+        _ change: @autoclosure () -> InputChange?,
+        until deadline: Int64? = nil,
+        _ write: () async throws -> Result
+    ) async rethrows -> Result {
+        let deadline = deadline ?? (dependencyNode.hasDependents ? cluster.makeDeadline().nanoseconds : nil)
+        do {
+            let result = try await write()
+            if dependencyNode.noteChange(), let change = change() {
+                await removeDerivedValues(of: change, until: deadline)
+            }
+            return result
+        } catch {
+            // A write that has failed may still have taken effect.
+            if let change = change() {
+                queueRemovalOfDerivedValues(of: change)
+            }
+            throw error
+        }
+    }
+
+    /// Waits until the derived values are removed on all members. If that is not done by the deadline, the removal is queued for retries.
+    private func removeDerivedValues(of change: InputChange, until deadline: Int64?) async {
+        let batch = submit(change)
+        if await batch.signal.wait(until: deadline ?? cluster.removalDeadline, for: { batch.hasEnded.load(ordering: .acquiring) }) {
+            return
+        }
+        queueRemovalOfDerivedValues(of: change)
+    }
+
+    /// Removes derived values in the background. Use this for a change that no caller in this process is waiting for.
+    package func startRemovingDerivedValues(of change: InputChange) {
+        if dependencyNode.noteChange() {
+            _ = submit(change)
+        }
+    }
+
+    /// Hides derived values from this process, and leaves their removal to ``PendingRemovals``. A successful retry is itself a change to
+    /// the dependent cache, so the levels below that cache are then removed once more, in the right order.
+    func queueRemovalOfDerivedValues(of change: InputChange) {
+        guard dependencyNode.noteChange() else { return }
+        let tags = derivedTags(of: change) + [.anyInput]
+        for dependent in dependencies.dependents(of: cache.name) {
+            dependent.bulkRemover.queueRemoval(of: tags)
+        }
+    }
+
+    private func derivedTags(of change: InputChange) -> [HashedTag] {
+        switch change {
+        case .keys(let hashes):
+            hashes.map(HashedTag.input(keyHash:))
+        case .tags(let tags):
+            tags + [.absence(cache)]
+        case .all:
+            [.input(cache)]
+        }
+    }
+
+    private func submit(_ change: InputChange) -> DerivedRemovalQueue.Batch {
+        let tags = derivedTags(of: change)
+        let (batch, wasRunning) = dependencyNode.removals.withLock { queue in
+            let batch = queue.next ?? DerivedRemovalQueue.Batch()
+            queue.next = batch
+            queue.changeCount += 1
+            queue.tags += tags
+            if queue.tags.count > DerivedRemovalQueue.tagsMax {
+                queue.tags = [.input(cache)]
+            }
+            return (batch, exchange(&queue.isRunning, with: true))
+        }
+        if !wasRunning, cluster.tasks.start({ await self.runBatches() }) == nil {
+            while let (batch, tags, _) = takeBatch() {
+                endBatch(batch, unremoved: tags)
+            }
+        }
+        return batch
+    }
+
+    private func takeBatch() -> (DerivedRemovalQueue.Batch, tags: [HashedTag], changeCount: Int)? {
+        dependencyNode.removals.withLock { queue in
+            let taken = exchange(&queue, with: DerivedRemovalQueue())
+            queue.isRunning = taken.next != nil
+            return taken.next.map { ($0, taken.tags, taken.changeCount) }
+        }
+    }
+
+    private func runBatches() async {
+        while let (batch, tags, changeCount) = takeBatch() {
+            let isRemoved = await removeFromDependents(tags + [.anyInput])
+            // Look for other writers before resuming this batch's writers, whose next changes would look like concurrent ones.
+            let isBusy = changeCount > 1 || dependencyNode.removals.withLock { $0.next != nil }
+            endBatch(batch, unremoved: isRemoved ? nil : tags)
+            if isBusy {
+                try? await ClusterClock.sleep(for: DerivedRemovalQueue.collectionTime)
+            }
+        }
+    }
+
+    /// Removes the tags from one dependent cache after another. If two levels were removed concurrently, a value could be rebuilt from an
+    /// input that is about to be removed.
+    private func removeFromDependents(_ tags: [HashedTag]) async -> Bool {
+        // A peer that has not joined its cluster yet does not know all members.
+        guard cluster.lifecycle.hasJoined else { return false }
+        let deadline = cluster.removalDeadline
+        for dependent in dependencies.dependents(of: cache.name) {
+            guard (try? await dependent.bulkRemover.removeTags(tags, until: deadline)) != nil else { return false }
+        }
+        return true
+    }
+
+    private func endBatch(_ batch: DerivedRemovalQueue.Batch, unremoved: [HashedTag]?) {
+        if let unremoved {
+            queueRemovalOfDerivedValues(of: .tags(unremoved))
+        }
+        batch.hasEnded.store(true, ordering: .releasing)
+        batch.signal.notify()
+    }
+}
+
+/// Groups the changes to one input cache into batches, so that concurrent writers share the requests that remove derived values.
+struct DerivedRemovalQueue {
+    final class Batch: Sendable {
+        let hasEnded = Atomic(false)
+        let signal = ChangeSignal()
+    }
+
+    /// A larger batch removes all values that were derived from the cache.
+    static let tagsMax = 65_536
+    /// How long a batch collects changes while several writers are active. A single writer never waits.
+    static let collectionTime = Duration.milliseconds(4)
+
+    /// The batch that has not started yet, with its tags and the number of changes that they stand for.
+    var next: Batch?
+    var tags: [HashedTag] = []
+    var changeCount = 0
+    var isRunning = false
+}

@@ -1,0 +1,81 @@
+/// Connects one cache to the ``InputRecorder`` of a running load (`protocol.md, "Dependencies"`).
+///
+/// For a dependent cache, it creates the recorder of each load. For an input cache, it finds the recorder of the load that is reading it.
+package final class InputTracker: Sendable {
+    let cluster: Cluster
+    let cache: CacheDescriptor
+    package let dependencyNode: DependencyGraph.Node
+    let entries: CacheEntries
+
+    init(cluster: Cluster, cache: CacheDescriptor, dependencyNode: DependencyGraph.Node, entries: CacheEntries) {
+        self.cluster = cluster
+        self.cache = cache
+        self.dependencyNode = dependencyNode
+        self.entries = entries
+    }
+
+    /// Converts a load's result into the outcome of a local read, or throws the load's error. Returns `nil` if another load is needed.
+    package func readOutcome(of load: LoadResult) throws -> ReadOutcome? {
+        switch load {
+        case .value(let loaded):
+            .found(loaded.withSource(.loaded))
+        case .absent(let ttl):
+            absentOutcome(ttlMilliseconds: ttl)
+        case .lease(let lease):
+            .lease(lease)
+        case .tooLarge, .notServing:
+            nil
+        case .refused:
+            throw EngineError(.overloaded, "Cache \"\(cache.name)\" is overloaded. \(TooManyLoads())", underlying: TooManyLoads())
+        case .failed(let error):
+            throw error
+        }
+    }
+
+    func warnOnce(_ warning: DependencyWarning) {
+        guard dependencyNode.warningLog.admits(warning) else { return }
+        cluster.logger.warning(warning.message, metadata: [LogKey.cache.rawValue: "\(cache.name)"])
+    }
+
+    /// Warns if the current task is loading a value of a cache that could list this cache in `dependsOn`, but does not.
+    package func warnIfUnlistedInput() {
+        guard let dependent = LoadContext.current?.tracker, dependent.cache.name != cache.name, !dependent.cache.isStrict else { return }
+        guard !dependent.cache.options.inputNames.contains(cache.name) else { return }
+        // An untyped cache belongs to a `SessionStore`, a `CodableStore` or the Redis port, which cannot be listed either.
+        guard !dependencyNode.isInternal.load(ordering: .relaxed), cache.types != .untyped else { return }
+        dependent.warnOnce(.unlistedInput(name: cache.name))
+    }
+
+    /// Returns a recorder for a load of this cache, or `nil` if the cache has no inputs.
+    /// - Parameters:
+    ///   - expectsReads: Whether a load without recorded reads is assumed to have lost its context. That does not hold for a response
+    ///     cache, whose handlers often read no input.
+    ///   - renewal: Selects the inputs that are reloaded first.
+    package func makeInputRecorder(expectsReads: Bool = true, renewal: InputRenewal? = nil) -> InputRecorder? {
+        guard dependencyNode.hasInputs, !cache.options.inputNames.isEmpty else { return nil }
+        return InputRecorder(inputNames: cache.options.inputNames, renewal: renewal, expectsReads: expectsReads)
+    }
+
+    /// The recorder of the current task's load, if this cache is one of that load's inputs.
+    @inline(__always)
+    package var activeRecorder: InputRecorder? {
+        dependencyNode.hasDependents ? LoadContext.current?.inputs.flatMap { $0.inputNames.contains(cache.name) ? $0 : nil } : nil
+    }
+
+    /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.
+    @inline(__always)
+    package func beginRecordedRead() -> InputRecorder? {
+        guard let recorder = activeRecorder else {
+            warnIfUnlistedInput()
+            return nil
+        }
+        recorder.beginRead(of: self)
+        return recorder
+    }
+
+    /// Returns the outcome of a read that has found no value. A value that is being built from the absence must not outlive it.
+    package func absentOutcome(ttlMilliseconds: UInt64?) -> ReadOutcome {
+        activeRecorder?.limitTTL(to: ttlMilliseconds.map(Duration.init(milliseconds:)))
+        return .found(nil)
+    }
+}

@@ -1,0 +1,117 @@
+/// Removes many of a cache's values at once, by their tags or by their age (`protocol.md, "Tags"`). It leaves derived values alone.
+package final class BulkRemover: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    private let near: NearStore
+    private let coherence: NearCoherence
+    private let pendingRemovals: PendingRemovals
+    private let tagForwarder: TagRemovalForwarder
+    private let backingStore: (any BackingStore)?
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        near: NearStore,
+        coherence: NearCoherence,
+        pendingRemovals: PendingRemovals,
+        tagForwarder: TagRemovalForwarder,
+        backingStore: (any BackingStore)?
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.near = near
+        self.coherence = coherence
+        self.pendingRemovals = pendingRemovals
+        self.tagForwarder = tagForwarder
+        self.backingStore = backingStore
+    }
+
+    /// Removes tags on this peer, and leaves their removal on the other members to ``PendingRemovals``.
+    func queueRemoval(of tags: [HashedTag]) {
+        // Queue the removal before creating its stamp. The stamp is then newer than any value that a concurrent read has near-cached.
+        pendingRemovals.enqueue(tags, in: cache.index)
+        let clock = cluster.makeStamp(above: .zero).clock
+        removeLocally(tags.map { TagRemovalRecord(tag: $0, clock: clock) })
+    }
+
+    /// Invalidates this peer's stored and near-cache entries up to `stamp`. Loads that began before `stamp` will not store their results.
+    func clearLocally(upTo stamp: Stamp) {
+        store.raiseClearWatermark(cache.index, to: stamp)
+        near.raiseClearWatermark(cache.index.value, to: stamp)
+        if cache.renewsNearEntries {
+            coherence.bulkInvalidations.withLock { $0.recordClear(of: cache.nameBytes, through: stamp.clock) }
+        }
+    }
+
+    package func clearBackingStore(upTo stamp: Stamp) async {
+        guard let backingStore else { return }
+        await withCheckedContinuation { continuation in backingStore.clear(cache.index, upTo: stamp) { continuation.resume() } }
+    }
+
+    /// Applies removals to this peer's store, near cache and running loads.
+    func removeLocally(_ records: [TagRemovalRecord]) {
+        store.removeTags(records, in: cache.index)
+        if cache.renewsNearEntries {
+            coherence.bulkInvalidations.withLock { $0.recordRemovals(records, in: cache.nameBytes) }
+        }
+    }
+
+    /// Removes tags on all members of this peer's cluster, and returns the stamp of the removal.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    func removeTags(_ tags: [HashedTag], until deadline: Int64) async throws -> Stamp {
+        let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline) { [self] attempt in
+            let records = attempt.records(for: tags[...])
+            removeLocally(records)
+            tagForwarder.forward(records, of: cache, except: attempt.recipients(caller: cluster.me))
+        } send: { [self] attempt, member in
+            let scope = RemovalScope(placement: attempt.placement)
+            return await attempt.sendRemoval(of: tags, from: cache, scope, to: member.id, in: cluster)
+        }
+        return try await removal.run()
+    }
+
+    /// Removes tags on all members of another region's cluster, and returns the stamp of the removal.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    package static func removeTags(
+        _ tags: [HashedTag],
+        from cache: CacheDescriptor,
+        inRegion region: Cluster,
+        until deadline: Int64
+    ) async throws -> Stamp {
+        let removal = ClusterRemoval(cluster: region, cache: cache, deadline: deadline) { _ in
+            // This peer is only an observer of that cluster, so it has nothing to remove.
+        } send: { attempt, member in
+            let scope = RemovalScope(placement: attempt.placement, isFromRegion: true)
+            return await attempt.sendRemoval(of: tags, from: cache, scope, to: member.id, in: region)
+        }
+        return try await removal.run()
+    }
+}
+
+extension ClusterRemoval.Attempt {
+    /// Sends the tags to one member in batches, and returns whether the member acknowledged all of them.
+    fileprivate func sendRemoval(
+        of tags: [HashedTag],
+        from cache: CacheDescriptor,
+        _ scope: RemovalScope,
+        to member: PeerID,
+        in cluster: Cluster
+    ) async -> Bool {
+        for batch in tags.slices(of: WireTagRemovals.countMax) {
+            let body = WireTagRemovals(records: records(for: batch), recipients: recipients(caller: cluster.me)).bytes
+            guard await send(cache.message(.removeTags(scope), body: body), to: member, in: cluster) else { return false }
+        }
+        return true
+    }
+
+    fileprivate func records(for tags: ArraySlice<HashedTag>) -> [TagRemovalRecord] {
+        tags.map { TagRemovalRecord(tag: $0, clock: stamp.clock) }
+    }
+
+    fileprivate func recipients(caller: PeerID) -> [UInt32] {
+        [caller.originTag] + members.map(\.id.originTag)
+    }
+}

@@ -1,0 +1,95 @@
+/// Ensures that reads in this process never return a value that this process has invalidated.
+package final class InvalidationFences: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    package let pendingRemovals: PendingRemovals
+    private let dependencyNode: DependencyGraph.Node
+
+    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, pendingRemovals: PendingRemovals, dependencyNode: DependencyGraph.Node)
+    {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.pendingRemovals = pendingRemovals
+        self.dependencyNode = dependencyNode
+    }
+
+    package func invalidationFence(for key: HashedKey) -> InvalidationFence {
+        let pending = pendingRemovals
+        return InvalidationFence(
+            keyStamp: pending.recent.entry(for: key.hash)?.stamp ?? .zero,
+            hasPendingTags: pending.hasTags(in: cache.index)
+        )
+    }
+
+    /// Returns whether `found` was invalidated before the read began.
+    package func isInvalidated(_ found: FoundValue, of key: HashedKey, by fence: InvalidationFence) -> Bool {
+        if found.stamp < fence.keyStamp {
+            return true
+        }
+        guard fence.hasPendingTags, found.source != .loaded else { return false }
+        // If this peer owns the key, the stored value is current, because pending tag removals were already applied to the local store.
+        if found.source == .own, !cache.isStrict, cluster.routing.isOwned(key.hash) {
+            return false
+        }
+        // Also check the tag log. If the removal was acknowledged during the read, it is no longer in the pending queue.
+        return pendingRemovals.covers(found.tags, in: cache.index)
+            || store.tagLog.isRemoved(found.tags, in: cache.index, clock: found.stamp.clock)
+    }
+
+    /// Whether a pending invalidation forbids keeping a value in the near cache.
+    package func hasPendingInvalidation(of key: HashedKey, tags: ValueTags) -> Bool {
+        let pending = pendingRemovals
+        if pending.isIdle {
+            return false
+        }
+        return pending.covers(key, of: cache) || pending.covers(tags, in: cache.index)
+    }
+
+    /// Returns the indices of the keys that must be read individually, because this process may have invalidated them. Checking for that
+    /// requires a value's stamp and tags, and batch responses contain neither.
+    func indicesNeedingFence(in keys: KeyList) -> [Int] {
+        let pending = pendingRemovals
+        let placement = cluster.routing.digest
+        if pending.hasTags(in: cache.index) {
+            return Array(0..<keys.count)
+        }
+        return (0..<keys.count).filter { position in
+            if !pending.isIdle, pending.covers(keys.key(position), of: cache) {
+                return true
+            }
+            // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
+            guard let recent = pending.recent.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
+            return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds
+        }
+    }
+
+    /// Returns a load request that can share a running load, even if tags were removed after that load began.
+    ///
+    /// A value's tags are only known when its load ends. If one of them turns out to have been removed before the reader joined the load,
+    /// the reader switches to a newer load. All such readers share the newer load, and no reader has to switch twice.
+    /// - Parameter makeMiss: Creates the request. It receives a stamp, and only loads that began after that stamp may be shared.
+    func missCheckingTags(_ makeMiss: @escaping @Sendable (Stamp) -> SingleFlight.Miss) -> SingleFlight.Miss {
+        var miss = makeMiss(.zero)
+        let log = store.tagLog
+        let latestRemoval = log.latestClock(in: cache.index)
+        guard latestRemoval > 0 else { return miss }
+        miss.retryIfStale = { [index = cache.index, dependencyNode] stamp, tags in
+            // An absence has no tags. If it was derived from other caches, any removal may have affected it.
+            let tags = tags ?? (dependencyNode.hasInputs ? ValueTags([.wildcard]) : .empty)
+            guard stamp.clock <= latestRemoval, log.mayBeRemoved(tags, in: index, loadedAt: stamp.clock) else { return nil }
+            return makeMiss(Stamp(clock: latestRemoval, origin: .max))
+        }
+        return miss
+    }
+}
+
+/// Records which local `invalidate` calls had completed when a read began. The read must not return a value that those calls removed.
+///
+/// The fence is created before the read, because an invalidation can leave the pending queue while a stale response is still in flight.
+package struct InvalidationFence {
+    /// A value for this key is stale if its stamp is lower than this stamp.
+    fileprivate let keyStamp: Stamp
+    fileprivate let hasPendingTags: Bool
+}

@@ -1,0 +1,225 @@
+/// Invalidates one cache's keys and tags, or the whole cache, on all members.
+///
+/// The `removeAll` methods throw if they are not acknowledged. The `invalidate` methods never fail, because they hand an unacknowledged
+/// removal to ``PendingRemovals``, which retries it.
+package final class Invalidator: Sendable {
+    private let cluster: Cluster
+    package let cache: CacheDescriptor
+    private let replicator: Replicator
+    private let writes: WriteTracking
+    private let pendingRemovals: PendingRemovals
+    package let links: CacheLinks
+    private let observers: [any WriteObserver]
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let preconditions: CallPreconditions
+    private let nearCache: NearEntries
+    private let bulkRemover: BulkRemover
+    private let derivedValues: DerivedValueRemover
+    private let client: CacheClient
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        replicator: Replicator,
+        writes: WriteTracking,
+        pendingRemovals: PendingRemovals,
+        links: CacheLinks,
+        observers: [any WriteObserver],
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        preconditions: CallPreconditions,
+        nearCache: NearEntries,
+        bulkRemover: BulkRemover,
+        derivedValues: DerivedValueRemover,
+        client: CacheClient
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.replicator = replicator
+        self.writes = writes
+        self.pendingRemovals = pendingRemovals
+        self.links = links
+        self.observers = observers
+        self.entries = entries
+        self.statistics = statistics
+        self.preconditions = preconditions
+        self.nearCache = nearCache
+        self.bulkRemover = bulkRemover
+        self.derivedValues = derivedValues
+        self.client = client
+    }
+
+    /// Removes a key, now or as soon as its owner can be reached.
+    /// - Parameter deadline: When to stop waiting and queue the removal for retries, in monotonic nanoseconds.
+    package func invalidate(_ bytes: [UInt8], until deadline: Int64 = .max) async {
+        let startedAt = ClusterClock.monotonicNanoseconds
+        defer { statistics.metrics.operations.record(.remove, since: startedAt) }
+        // No value can be stored under a key that is too long.
+        guard cache.failure == nil, bytes.count <= WireLimits.keyBytesMax else { return }
+        let key = cache.key(bytes)
+        let placement = cluster.routing.digest
+        do {
+            guard startedAt < deadline else { throw CancellationError() }
+            let deadline = min(deadline, try await preconditions.prepare())
+            let sequenceNumber = pendingRemovals.sequenceNumber
+            try await Deadline.limit(to: deadline) {
+                let stamp = try await client.remove(key).stamp
+                await completeInvalidation(of: key, at: stamp, under: placement, since: sequenceNumber)
+            }
+        } catch {
+            // The removal is queued first, so that a concurrent read cannot put the old value back into the near cache.
+            pendingRemovals.enqueue(.key(OwnedKey(key, of: cache)))
+            let stamp = cluster.makeStamp(above: .zero)
+            noteInvalidation(of: key, at: stamp, under: placement)
+            nearCache.dropNear(key, below: stamp)
+            derivedValues.queueRemovalOfDerivedValues(of: .keys([key.hash]))
+        }
+    }
+
+    /// Removes the values that have one of the tags, now or as soon as all members can be reached.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    package func invalidate(tags: [HashedTag], until deadline: Int64) async {
+        guard cache.failure == nil, !tags.isEmpty else { return }
+        _ = try? await preconditions.prepare()
+        // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
+        if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil {
+            return
+        }
+        bulkRemover.queueRemoval(of: tags)
+        derivedValues.queueRemovalOfDerivedValues(of: .tags(tags))
+    }
+
+    /// Fences a key whose owner has acknowledged its removal.
+    ///
+    /// The fence lasts only while the removal is journaled or pending. If the journal has overflowed, this therefore confirms the removal
+    /// at all replicas. If that fails, it queues a replay, because a retry would also remove later writes.
+    /// - Parameter sequenceNumber: The ``PendingRemovals/sequenceNumber`` from before the removal.
+    private func completeInvalidation(of key: HashedKey, at stamp: Stamp, under placement: UInt64, since sequenceNumber: UInt64) async {
+        noteInvalidation(of: key, at: stamp, under: placement)
+        guard !cache.isStrict, cache.copies > 1, pendingRemovals.hasJournalOverflowed(since: sequenceNumber) else { return }
+        let isConfirmed = await confirmRemovalAtReplicas(of: key, at: stamp)
+        guard !isConfirmed else { return }
+        pendingRemovals.enqueue(.older(OwnedKey(key, of: cache), than: stamp))
+        // Other invalidations may have displaced the fence during the wait.
+        noteInvalidation(of: key, at: stamp, under: placement)
+    }
+
+    /// Returns whether every replica has confirmed that it has no value from before a removal that the owner has applied.
+    func confirmRemovalAtReplicas(of key: HashedKey, at stamp: Stamp) async -> Bool {
+        let routing = cluster.routing
+        let deadline = cluster.makeDeadline()
+        for replica in routing.replicas(key.hash, copies: cache.copies) {
+            guard await confirmRemoval(of: key, at: stamp, on: replica, until: deadline) else { return false }
+        }
+        // After a placement change, a new replica may have copied the old value before the removal arrived.
+        return !routing.placement.isEmpty && cluster.routing.digest == routing.digest
+    }
+
+    /// A member repeats the removal under its original stamp, so that newer writes survive. An observer only checks the replica's entry,
+    /// because peers disconnect an observer that sends replication requests.
+    private func confirmRemoval(of key: HashedKey, at stamp: Stamp, on replica: PeerID, until deadline: Deadline) async -> Bool {
+        if replica == cluster.me {
+            let result: WriteResult = key.withView { entries.apply(.tombstone(version: nil), to: $0, stamp: stamp) }
+            return WriteConfirmations.Response(ResponseStatus(result), needsEntry: false) != .missed
+        }
+        let request: Message
+        if cluster.isObserver {
+            request = cache.message(.inspect, key: key.bytes)
+        } else {
+            request = cache.message(.replicate(stamp), key: key.bytes, content: Content.tombstone())
+        }
+        let response = await cluster.call(replica, request, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
+        switch response {
+        case .inspected(.stored(let storedStamp, _)):
+            return storedStamp > stamp
+        case .inspected(.missing):
+            return true
+        default:
+            guard let status = response.status else { return false }
+            // If a deploy has changed the cache's types, the replica has no readable value to remove.
+            return status == .incompatible || WriteConfirmations.Response(status, needsEntry: false) != .missed
+        }
+    }
+
+    /// - Parameter placement: The placement's digest from before the removal. A later one could name an owner that has missed the removal.
+    func noteInvalidation(of key: HashedKey, at stamp: Stamp, under placement: UInt64) {
+        let isGenerationFull = pendingRemovals.recent.record(key.hash, .init(stamp: stamp, placement: placement))
+        guard isGenerationFull else { return }
+        let caches = replicator.caches.byIndex
+        let hashes = writes.journal.unreplicatedKeys.compactMap { caches[$0.cache]?.descriptor.hash($0.bytes) }
+        pendingRemovals.recent.startGeneration(keeping: Set(hashes))
+    }
+
+    /// Empties the cache, now or as soon as all members can be reached.
+    /// - Parameter deadline: When to stop waiting and queue the removal for retries, in monotonic nanoseconds.
+    package func invalidateAll(until deadline: Int64) async {
+        guard cache.failure == nil else { return }
+        _ = try? await preconditions.prepare()
+        // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
+        guard cluster.lifecycle.hasJoined else { return queueRemovalOfAllValues() }
+        do {
+            try await removeAll(until: deadline)
+        } catch {
+            queueRemovalOfAllValues()
+        }
+    }
+
+    /// Empties the cache on this peer, and leaves the other members to ``PendingRemovals``.
+    private func queueRemovalOfAllValues() {
+        // Queue the removal before creating its stamp. The stamp is then newer than any value that a concurrent read has near-cached.
+        pendingRemovals.enqueue(.cache(cache.index))
+        bulkRemover.clearLocally(upTo: cluster.makeStamp(above: .zero))
+        derivedValues.queueRemovalOfDerivedValues(of: .all)
+    }
+
+    /// Clears the cache on all members, and then notifies the other regions.
+    /// - Parameter deadline: In monotonic nanoseconds. The default is one request timeout from now.
+    package func removeAll(until deadline: Int64? = nil) async throws {
+        let removal = ClusterRemoval(cluster: cluster, cache: cache, deadline: deadline ?? cluster.removalDeadline) { attempt in
+            self.bulkRemover.clearLocally(upTo: attempt.stamp)
+            await self.bulkRemover.clearBackingStore(upTo: attempt.stamp)
+        } send: { attempt, member in
+            await attempt.send(
+                self.cache.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))),
+                to: member.id,
+                in: self.cluster
+            )
+        }
+        try await derivedValues.changing(.all, until: removal.deadline) {
+            let stamp = try await removal.run()
+            for observer in observers {
+                observer.removed(tags: nil, from: cache, upTo: stamp, isRelayed: false)
+            }
+        }
+    }
+
+    /// Removes the values that have one of the tags on all members, and then notifies the other regions.
+    /// - Parameter deadline: In monotonic nanoseconds.
+    package func removeAll(tagged tags: [HashedTag], until deadline: Int64) async throws {
+        if tags.isEmpty {
+            return
+        }
+        try await derivedValues.changing(.tags(tags), until: deadline) {
+            let stamp = try await bulkRemover.removeTags(tags, until: deadline)
+            for observer in observers {
+                observer.removed(tags: tags, from: cache, upTo: stamp, isRelayed: false)
+            }
+        }
+    }
+
+    /// Runs an invalidation on this cache and, concurrently, on the caches that are linked to it.
+    /// - Throws: The first error, after the invalidation has ended for all caches.
+    package func withLinkedCaches(_ invalidate: @escaping @Sendable (Invalidator) async throws -> Void) async throws {
+        let linked = cache.failure == nil ? links.beginInvalidation(of: cache) : []
+        if linked.isEmpty {
+            return try await invalidate(self)
+        }
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for invalidator in [self] + linked {
+                group.addTask { try await invalidate(invalidator) }
+            }
+            try await group.waitForAll()
+        }
+    }
+}

@@ -1,0 +1,214 @@
+/// Loads the keys that this peer owns, for local and remote readers.
+///
+/// All readers of a key share one load through a ``SingleFlight``, and the load runs in the cache's ``MissResolver``. The loader also
+/// refreshes values, and decides when a reader gets a stale value instead of waiting.
+package final class KeyLoader: Sendable {
+    private let cluster: Cluster
+    let cache: CacheDescriptor
+    private let replicator: Replicator
+    private let dependencyNode: DependencyGraph.Node
+    package let loads: SingleFlight
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let inputs: InputTracker
+    private let fences: InvalidationFences
+    private let resolver: any MissResolver
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        replicator: Replicator,
+        dependencyNode: DependencyGraph.Node,
+        loads: SingleFlight,
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        inputs: InputTracker,
+        fences: InvalidationFences,
+        resolver: any MissResolver
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.replicator = replicator
+        self.dependencyNode = dependencyNode
+        self.loads = loads
+        self.entries = entries
+        self.statistics = statistics
+        self.inputs = inputs
+        self.fences = fences
+        self.resolver = resolver
+    }
+
+    /// Starts or joins the load of a key that this peer owns, and waits for its result.
+    package func joinLoad(_ key: HashedKey, intent: ReadIntent) async -> LoadResult {
+        await loads.wait { joinLoad(key, intent: intent, waiter: $0) }
+    }
+
+    /// Starts or joins a load without suspending. `waiter` may get a cached result if the loader fails, is slow or is not needed.
+    /// - Returns: An ID that the caller can use to stop waiting.
+    package func joinLoad(_ key: HashedKey, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
+        let known = intent.known
+        statistics.sampleForAudit(key.hash)
+        var miss = fences.missCheckingTags { self.miss(key, known: max(known, $0)) }
+        miss.canLoad = intent.callerCanLoad
+        guard cache.mayServeStale || intent.callerCanLoad else {
+            return loads.join(miss, waiter: waiter)
+        }
+        var softTimeout: Duration?
+        if let fallback = cachedFallback(key, known: known) {
+            guard case .value(let value) = fallback, !value.isStored else {
+                waiter(fallback)
+                return 0
+            }
+            let progress = loads.progress(of: miss.key, latestKnownStamp: miss.latestKnownStamp)
+            // If the caller can load the key itself and no load is running, it loads immediately instead of taking the stale value.
+            let isFirst = intent.callerCanLoad && progress == .none
+            // Keep the load running even after all of its readers have returned with the stale value.
+            miss.continuesWithoutWaiters = true
+            var decision = ExpiredRead(progress, softTimeout: isFirst ? nil : cache.options.softTimeout)
+            if dependencyNode.hasInputs, dependencyNode.supersededKeys.contains(key) {
+                decision = .wait(nil)
+            }
+            switch decision {
+            case .serveStale:
+                if progress == .none {
+                    loads.refresh(miss)
+                }
+                statistics.counters.add(.expiredHits)
+                waiter(fallback)
+                return 0
+            case .wait(let time):
+                softTimeout = time
+            }
+        }
+        // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
+        let staleResult: @Sendable () -> LoadResult? = {
+            // A build that hangs never reports its result, and later readers must not keep waiting for such builds.
+            self.dependencyNode.supersededKeys.remove(key)
+            let fallback = self.cachedFallback(key, known: known)
+            if case .value(let value) = fallback, !value.isStored {
+                self.statistics.counters.add(.expiredHits)
+            }
+            return fallback
+        }
+        let id = loads.join(miss) { waiter($0.hasFailed ? staleResult() ?? $0 : $0) }
+        if let softTimeout {
+            loads.setSoftTimeout(id, to: softTimeout, else: staleResult)
+        }
+        return id
+    }
+
+    /// Describes the load that resolves a miss at the owner.
+    /// - Parameters:
+    ///   - known: The latest stamp that the caller knows for the key.
+    ///   - replaced: Stored values up to this stamp are reloaded. Zero accepts any stored value.
+    private func miss(_ key: HashedKey, known: Stamp, replacing replaced: Stamp = .zero) -> SingleFlight.Miss {
+        let latestStamp = max(known, entries.knownStamp(key))
+        let loadKey = loadKey(key)
+        let depth = LoadContext.currentDepth
+        return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: latestStamp), latestKnownStamp: latestStamp) {
+            let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
+            let context = LoadContext(depth: depth + 1, tracker: self.inputs)
+            let result = await context.run { await self.resolver.findOrLoad(key, lease: lease) }
+            if self.cache.staleWindow > 0, self.dependencyNode.hasInputs {
+                self.dependencyNode.supersededKeys.update(key, after: result)
+            }
+            return result
+        }
+    }
+
+    private func loadKey(_ key: HashedKey) -> LoadKey {
+        LoadKey(cache: cache.index.value, bytes: key.bytes, placement: cluster.routing.digest, hash: key.hash)
+    }
+
+    /// Returns a cached result to serve instead of a load's result. An expired value is marked as not stored, so it is not near-cached.
+    private func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
+        let fallback = resolver.cachedFallback(key, known: known)
+        guard case .value(var found) = fallback else { return fallback }
+        found.isStored = found.ttlMilliseconds != 0
+        return .value(found)
+    }
+
+    package func isRefreshDue(_ hash: UInt64, _ info: EntryInfo) -> Bool {
+        isRefreshDue(hash, info.stamp) { entries.millisecondsLeft(info) }
+    }
+
+    package func isDue(_ hash: UInt64, _ found: FoundValue) -> Bool {
+        isRefreshDue(hash, found.stamp) { found.ttlMilliseconds }
+    }
+
+    private func isRefreshDue(_ hash: UInt64, _ stamp: Stamp, left: () -> UInt64?) -> Bool {
+        guard let refreshPoint = cache.refreshPoint else { return false }
+        let remaining = left()
+        let now = cluster.milliseconds
+        return !isProvisional(stamp, left: remaining)
+            && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
+    }
+
+    /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
+    /// left to expire, because a refresh would read the same lagging database. See ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)``.
+    private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
+        guard cache.hasLaggingSource, let left else { return false }
+        return cluster.milliseconds + left <= stamp.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
+    }
+
+    func refreshIfDue(_ key: HashedKey, _ found: FoundValue) {
+        if isDue(key.hash, found) {
+            refresh(key, above: found.stamp)
+        }
+    }
+
+    /// Starts a background reload of a key that this peer owns. The key is not reloaded if its stored entry is newer than `stamp`.
+    package func refresh(_ key: HashedKey, above stamp: Stamp) {
+        guard case .none = loads.progress(of: loadKey(key), latestKnownStamp: stamp) else { return }
+        loads.refresh(miss(key, known: stamp, replacing: stamp))
+    }
+
+    /// Like ``refresh(_:above:)``, but calls `waiter` when the reload has ended. If the stored entry does not have this stamp, or cannot be
+    /// reloaded now, `waiter` is called immediately.
+    /// - Returns: An ID that the caller can use to stop waiting.
+    func joinReload(_ key: HashedKey, replacing stamp: Stamp, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
+        guard intent.canLoad(in: cache), mayReload(key, replacing: stamp) else {
+            waiter(.notServing)
+            return 0
+        }
+        var reload = miss(key, known: stamp, replacing: stamp)
+        reload.canLoad = intent.callerCanLoad
+        reload.continuesWithoutWaiters = !intent.callerCanLoad
+        return loads.join(reload, waiter: waiter)
+    }
+
+    private func mayReload(_ key: HashedKey, replacing stamp: Stamp) -> Bool {
+        guard cluster.routing.isOwned(key.hash), let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
+        let left = entries.millisecondsLeft(info)
+        guard !isProvisional(stamp, left: left) else { return false }
+        guard loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused else { return false }
+        // A value that may have been written with `set` is replaced only when an ordinary read would replace it too.
+        return left == 0 || isRefreshDue(key.hash, info) || dependencyNode.loadedEntries.contains(key, stamp: stamp)
+    }
+
+    /// Returns the cached value, possibly stale, to serve to a caller whose loader failed.
+    func staleValue(_ key: HashedKey, known: Stamp) -> FoundValue? {
+        guard case .value(let found) = resolver.cachedFallback(key, known: known) else { return nil }
+        if found.ttlMilliseconds == 0 {
+            statistics.counters.add(.expiredHits)
+        }
+        return found
+    }
+
+    /// Starts or joins the load that replaces the value with this stamp. If the key has a newer value, `waiter` receives that instead.
+    /// - Returns: An ID that the caller can use to stop waiting.
+    func joinReplacement(
+        of stamp: Stamp,
+        _ key: HashedKey,
+        intent: ReadIntent,
+        waiter: @escaping SingleFlight.Waiter
+    ) -> WaiterID {
+        guard cluster.routing.isOwned(key.hash), cache.isStrict || replicator.isServing(key.hash) else {
+            waiter(.notServing)
+            return 0
+        }
+        var replacement = fences.missCheckingTags { self.miss(key, known: max(stamp, $0), replacing: stamp) }
+        replacement.canLoad = intent.callerCanLoad
+        return loads.join(replacement, waiter: waiter)
+    }
+}

@@ -1,0 +1,49 @@
+/// The result that the waiters of a load receive.
+package enum LoadResult: Sendable {
+    case value(FoundValue)
+    /// The key has no value, or there is no loader that could fetch one.
+    /// - Parameter ttlMilliseconds: How long the absence is valid, or `nil` if the loader has set no limit.
+    case absent(ttlMilliseconds: UInt64? = nil)
+    /// The waiter has been granted the lease, and must load the key with its own loader.
+    case lease(LoadLease)
+    /// Another caller loaded a value that is too large to share, so the waiter must load the key again.
+    case tooLarge
+    /// This peer cannot tell whether another peer has the key, and there is no loader to fall back on. The caller should retry.
+    case notServing
+    /// `limits.loadsMax` loaders are running, or this load has too many waiters. The caller should retry after a load finishes.
+    case refused
+    case failed(any Error)
+
+    /// Whether the load produced no usable result, in which case a stale value may be served instead.
+    package var hasFailed: Bool {
+        switch self {
+        case .value, .absent, .lease, .tooLarge:
+            false
+        case .notServing, .refused, .failed:
+            true
+        }
+    }
+}
+
+extension FoundValue {
+    /// Whether the result of a load was stored. A value that was not stored must not be put in a near cache, so this is ``isCacheable``.
+    package var isStored: Bool {
+        get { isCacheable }
+        set { isCacheable = newValue }
+    }
+
+    func withSource(_ source: ValueSource) -> FoundValue {
+        var copy = self
+        copy.source = source
+        return copy
+    }
+
+    /// Whether it can help to ask the key's owner for a replacement. A fallback value means that the owner is unresponsive, and an expired
+    /// value means that the owner's load is slow or has failed.
+    package var isReplaceable: Bool { source != .fallback && ttlMilliseconds != 0 }
+}
+
+/// The underlying error of a load that was rejected because of overload. Reads that fail with this error count as `loadsRefused`.
+struct TooManyLoads: Error, CustomStringConvertible {
+    var description: String { "Too many loaders are running (`limits.loadsMax`), or too many callers are waiting for one load." }
+}

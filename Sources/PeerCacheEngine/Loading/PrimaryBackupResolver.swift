@@ -1,0 +1,154 @@
+/// Resolves a miss in a primary-backup cache, in which the key's owner stores a loaded value and sends it to the replicas.
+final class PrimaryBackupResolver: MissResolver {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    private let replicator: Replicator
+    private let backingStore: (any BackingStore)?
+    private let loads: SingleFlight
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let nearCache: NearEntries
+    private let replicaWriter: ReplicaWriter
+    private let sourceLoader: SourceLoader
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        replicator: Replicator,
+        backingStore: (any BackingStore)?,
+        loads: SingleFlight,
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        nearCache: NearEntries,
+        replicaWriter: ReplicaWriter,
+        sourceLoader: SourceLoader
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.replicator = replicator
+        self.backingStore = backingStore
+        self.loads = loads
+        self.entries = entries
+        self.statistics = statistics
+        self.nearCache = nearCache
+        self.replicaWriter = replicaWriter
+        self.sourceLoader = sourceLoader
+    }
+
+    /// Resolves a miss for all waiters. It checks for a cached absence, then tries the local store, the tier, and finally the loader. The
+    /// loader's result is stored and replicated.
+    func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
+        if cache.mayServeStale || loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash),
+            let ttl = entries.cachedAbsenceTTL(key)
+        {
+            return .absent(ttlMilliseconds: ttl)
+        }
+        // Check the store again, because an earlier load may have finished since the reader missed. If the key has moved to another owner,
+        // carry on with the load. The waiters still get the result, but `fill` does not store it.
+        if replicator.isServing(key.hash), let found = entries.storedValue(key), found.stamp > lease.replaced {
+            return .value(found)
+        }
+        guard replicator.isServing(key.hash) || sourceLoader.canLoad(lease.stamp) else { return .notServing }
+        let tierResult = await readThrough(key, lease)
+        if case .found(let found, _) = tierResult {
+            return .value(found)
+        }
+        let result = await sourceLoader.loadFromSource(key, lease: lease.stamp) {
+            isLocalReplicaUsable(key.hash) ? entries.storedValue(key, orExpired: true) : nil
+        } fill: { content in
+            fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
+        }
+        if let result {
+            // If the result was not stored, near caches may still have an older value that this peer has dropped or evicted.
+            if key.withView(entries.storedInfo) == nil {
+                nearCache.invalidateNearEntries(of: key, below: lease.stamp)
+            }
+            return result
+        }
+        // The cache has no loader, and no caller that can load the key is still waiting. If the slot has moved, do not report a miss,
+        // because the new owner may have a value. Otherwise, check the store once more, in case the key was written meanwhile.
+        guard replicator.isServing(key.hash) else { return .notServing }
+        return entries.storedValue(key).map { .value($0) } ?? .absent()
+    }
+
+    /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
+    func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
+        replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.copies))
+    }
+
+    func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
+        isLocalReplicaUsable(key.hash) ? entries.cachedResult(key) : nil
+    }
+
+    func hasSlot(_ hash: UInt64) -> Bool {
+        replicator.hasReplica(Slot(hash: hash))
+    }
+
+    /// Stores and replicates a result from the loader or the tier. Returns `false` if a newer write or placement has superseded it.
+    private func fill(_ content: Content, to key: HashedKey, _ lease: LoadToken, writesBehind: Bool) -> Bool {
+        let content = cache.hasLaggingSource ? limitedBySourceLag(content, of: key, lease.stamp) : content
+        guard replicator.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: cluster.routing.digest) else {
+            return false
+        }
+        let result: WriteResult = key.withView { key in
+            content.withView { content in
+                if case .value(let value, _, _, _) = content {
+                    // Skip a value with an outdated source version. No replica receives it, so the watermark need not be raised.
+                    let version = store.sourceVersion(value, cache.index)
+                    guard version == 0 || store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
+                    else { return .superseded }
+                }
+                return entries.apply(content, to: key, stamp: lease.stamp)
+            }
+        }
+        // A removal succeeds even if its tombstone was dropped, because the eviction watermark still rejects older writes.
+        guard result == .stored || content.isRemoval && result == .discarded else {
+            statistics.counters.add(.fillsForgotten)
+            return false
+        }
+        // Near caches may still have an older value, even if this peer has evicted its own copy.
+        nearCache.invalidateNearEntries(of: key, below: nearCache.nearInvalidationStamp(key.hash, lease.stamp))
+        replicaWriter.send(content, of: key, stamp: lease.stamp, to: replicaWriter.otherReplicas(key.hash))
+        if writesBehind {
+            backingStore?.writeBehind(OwnedKey(key, of: cache), hash: key.hash, lease.stamp)
+        }
+        return true
+    }
+
+    /// Looks up a key in the backing store, and caches a hit as if it had been loaded.
+    func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> ReadThrough {
+        // A refresh skips the backing store, which would only return the value that is being replaced.
+        guard let store = backingStore, lease.replaced == .zero, replicator.isServing(key.hash) else { return .unknown }
+        let result = await store.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp)
+        guard case .found(var found, let ttl) = result else { return result }
+
+        // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.
+        found.isStored = fill(.value(found.bytes, ttl: ttl, isFill: true), to: key, lease, writesBehind: false)
+        entries.adoptStoredTTL(&found, of: key)
+        return .found(found, ttl: ttl)
+    }
+
+    /// If a value was loaded within `sourceLag` after a removal, makes the value expire when that lag has passed. The value may be
+    /// outdated, because the database may not yet have the write that caused the removal, especially if another region made that write.
+    private func limitedBySourceLag(_ content: Content, of key: HashedKey, _ lease: Stamp) -> Content {
+        var removed = store.clearWatermark(cache.index)
+        if let info = key.withView(entries.storedInfo), info.isTombstone, !info.isAbsence {
+            removed = max(removed, info.stamp)
+        }
+        guard removed > .zero else { return content }
+        let end = removed.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
+        guard end > lease.milliseconds else { return content }
+        let remaining = Duration(milliseconds: end - lease.milliseconds)
+        return switch content {
+        case .value(let bytes, let ttl, let isFill, let tags):
+            .value(bytes, ttl: min(ttl ?? remaining, remaining), isFill: isFill, tags: tags)
+        case .absence(let ttl):
+            .absence(ttl: min(ttl, remaining))
+        case .tombstone:
+            content
+        }
+    }
+}

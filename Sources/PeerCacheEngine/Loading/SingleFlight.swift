@@ -1,0 +1,422 @@
+/// Runs one load per key, and gives the result to all callers that are waiting for the key. ``LoadCoalescer`` makes the decisions. This
+/// class carries them out, and manages the tasks, timeouts and load leases.
+package final class SingleFlight: WaitQueue {
+    package typealias Waiter = @Sendable (LoadResult) -> Void
+
+    /// Describes the load of a key that is missing or needs to be refreshed.
+    package struct Miss: Sendable {
+        package let key: LoadKey
+        /// The lease to use if a new load starts.
+        package let lease: Stamp
+        /// The waiter does not join a load that began at or before this stamp, because that load may return an outdated value.
+        package let latestKnownStamp: Stamp
+        var continuesWithoutWaiters = false
+        var canLoad = false
+        /// Finds or loads the value, and stores it. For a key that this peer owns, this calls the ``MissResolver``.
+        package let load: @Sendable (_ lease: Stamp) async -> LoadResult
+        /// Returns a newer load to join if a load's result is too old for the waiter, or `nil` if the result is acceptable. It receives the
+        /// result's stamp and tags. The tags are `nil` if the key has no value.
+        var retryIfStale: (@Sendable (Stamp, ValueTags?) -> Miss?)?
+    }
+
+    private struct Waiting {
+        let waiter: Waiter
+        /// The ID of the task that enforces the waiter's soft timeout.
+        var timer: UInt64?
+        var retryIfStale: (@Sendable (Stamp, ValueTags?) -> Miss?)?
+        var continuesWithoutWaiters = false
+        var canLoad = false
+    }
+
+    /// A load that is suspended until the caller that holds its lease reports a result.
+    private struct GrantedLease {
+        let old: FoundValue?
+        let load: CheckedContinuation<LoadLease.Outcome?, Never>
+    }
+
+    private struct State {
+        var coalescer: LoadCoalescer
+        var waiting: [WaiterID: Waiting] = [:]
+        var grants: [Stamp: GrantedLease] = [:]
+        var tasks: [Stamp: UInt64] = [:]
+        /// The last waiter ID. Waiter IDs also serve as lease numbers. The IDs start at the current time, because a caller may still hold a
+        /// lease from before the cache was re-registered. That lease's number must not be reused.
+        var lastWaiterID = WaiterID(ClusterClock.monotonicNanoseconds)
+        var isStopped = false
+
+        mutating func enter(_ waiter: @escaping Waiter) -> WaiterID {
+            lastWaiterID += 1
+            waiting[lastWaiterID] = Waiting(waiter: waiter)
+            return lastWaiterID
+        }
+    }
+
+    private let state: Lock<State>
+    private let cache: CacheDescriptor
+    private let timeout: Duration
+    private let tasks: TaskOwner
+    private let timers: TaskOwner
+    private let clock: ClusterClock
+    private let counters: StripedCounters<CacheCounter>
+
+    init(cache: CacheDescriptor, services: PeerServices, counters: StripedCounters<CacheCounter>) {
+        self.cache = cache
+        tasks = services.loaders
+        timers = services.cluster.tasks
+        clock = services.cluster.clock
+        self.counters = counters
+        timeout = max(.milliseconds(1), cache.options.loadTimeout)
+        state = Lock(State(coalescer: LoadCoalescer(timeout: timeout, loadsMax: services.loadsMax)))
+    }
+
+    // MARK: Waiters
+
+    /// Joins the running load of a key or starts one. `waiter` is called exactly once, on any thread, possibly before this returns.
+    /// - Returns: An ID that the caller can use to stop waiting.
+    @discardableResult
+    func join(_ miss: Miss, waiter: @escaping Waiter) -> WaiterID {
+        let now = clock.nowForLoads()
+        var effects: [LoadCoalescer.Effect] = []
+        let id: WaiterID? = state.withLock { state in
+            if state.isStopped {
+                return nil
+            }
+            let id = state.enter(waiter)
+            if let retry = miss.retryIfStale {
+                state.waiting[id] = Waiting(
+                    waiter: waiter,
+                    retryIfStale: retry,
+                    continuesWithoutWaiters: miss.continuesWithoutWaiters,
+                    canLoad: miss.canLoad
+                )
+            }
+            state.coalescer.handle(
+                .miss(
+                    miss.key,
+                    waiter: id,
+                    lease: miss.lease,
+                    latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: miss.continuesWithoutWaiters,
+                    canLoad: miss.canLoad
+                ),
+                now: now,
+                into: &effects
+            )
+            return id
+        }
+        guard let id else {
+            waiter(.failed(Self.stopped))
+            return 0
+        }
+        // If there are no effects, the waiter has joined a running load.
+        if effects.isEmpty {
+            counters.add(.coalescedWaits)
+        }
+        perform(effects, load: miss.load)
+        return id
+    }
+
+    /// Reloads a stored key in the background, without a waiter.
+    package func refresh(_ miss: Miss) {
+        if state.withLock({ $0.isStopped }) {
+            return
+        }
+        handle(.refresh(miss.key, lease: miss.lease, latestKnownStamp: miss.latestKnownStamp), load: miss.load)
+    }
+
+    func progress(of key: LoadKey, latestKnownStamp latestStamp: Stamp) -> LoadCoalescer.Progress {
+        let now = clock.nowForLoads()
+        return state.withLock { $0.coalescer.progress(of: key, latestKnownStamp: latestStamp, now: now) }
+    }
+
+    package func load(_ miss: Miss) async -> LoadResult {
+        await wait { join(miss, waiter: $0) }
+    }
+
+    /// Calls `join` with a waiter, and suspends until that waiter gets a result. Cancelling the task does not affect other waiters.
+    /// - Parameter join: Registers the waiter and returns its ID.
+    package func wait(_ join: (@escaping Waiter) -> WaiterID) async -> LoadResult {
+        let ticket = Lock<(id: WaiterID?, isCancelled: Bool)>((nil, false))
+        return await withTaskCancellationHandler {
+            await withCheckedContinuation { (continuation: CheckedContinuation<LoadResult, Never>) in
+                let id = join { continuation.resume(returning: $0) }
+                let isCancelled = ticket.withLock { ticket in
+                    ticket.id = id
+                    return ticket.isCancelled
+                }
+                if isCancelled {
+                    abandon(id)
+                }
+            }
+        } onCancel: {
+            let id = ticket.withLock { ticket in
+                ticket.isCancelled = true
+                return ticket.id
+            }
+            if let id {
+                abandon(id)
+            }
+        }
+    }
+
+    /// Removes a waiter, which receives a `CancellationError` unless it already has a result.
+    /// - Parameter releasesLease: Whether to also release the lease if the waiter has been granted it.
+    func abandon(_ id: WaiterID, releasesLease: Bool = true) {
+        leave(id, with: .failed(CancellationError()), releasesLease: releasesLease)
+    }
+
+    private func leave(_ id: WaiterID, with result: LoadResult, releasesLease: Bool) {
+        let now = clock.nowForLoads()
+        var effects: [LoadCoalescer.Effect] = []
+        let waiting = state.withLock { state in
+            let waiting = state.waiting.removeValue(forKey: id)
+            if waiting != nil || releasesLease {
+                state.coalescer.handle(.abandoned(waiter: id), now: now, into: &effects)
+            }
+            return waiting
+        }
+        if let waiting {
+            notify([waiting], result)
+        }
+        perform(effects)
+    }
+
+    /// Sets a soft timeout, after which the waiter receives a fallback result. The load continues if `continuesWithoutWaiters` is set.
+    /// - Parameter fallback: Returns the fallback result. If it returns `nil`, the waiter keeps waiting.
+    package func setSoftTimeout(_ id: WaiterID, to softTimeout: Duration, else fallback: @escaping @Sendable () -> LoadResult?) {
+        let timeOut = { @Sendable [self] in
+            guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
+            leave(id, with: result, releasesLease: false)
+        }
+        // If too many tasks are running to start a timer, time out immediately.
+        guard
+            let timer = timers.start({
+                if (try? await ClusterClock.sleep(for: softTimeout)) != nil {
+                    timeOut()
+                }
+            })
+        else {
+            return timeOut()
+        }
+        let isAnswered = state.withLock { state in
+            state.waiting[id]?.timer = timer
+            return state.waiting[id] == nil
+        }
+        if isAnswered {
+            timers.cancel(timer)
+        }
+    }
+
+    // MARK: Leases
+
+    /// Returns whether one of the load's waiters can load the key itself.
+    func canGrantLease(_ lease: Stamp) -> Bool {
+        state.withLock { $0.coalescer.canGrant(lease) }
+    }
+
+    /// Offers a load's lease to the waiters that can load the key, one waiter at a time.
+    /// - Parameters:
+    ///   - old: The value that the load will replace.
+    ///   - hasLoader: Whether the cache's loader takes over if no waiter loads the key.
+    /// - Returns: The outcome that a waiter reported, or `nil` if no waiter that can load the key remains.
+    func grantLease(_ lease: Stamp, replacing old: FoundValue?, hasLoader: Bool) async -> LoadLease.Outcome? {
+        await withTaskCancellationHandler {
+            await withCheckedContinuation { load in
+                let isStopped = state.withLock { state in
+                    state.grants[lease] = GrantedLease(old: old, load: load)
+                    return state.isStopped
+                }
+                if isStopped || Task.isCancelled {
+                    revokeLease(lease)
+                } else {
+                    handle(.needsDataSource(lease: lease, hasLoader: hasLoader))
+                }
+            }
+        } onCancel: {
+            revokeLease(lease)
+        }
+    }
+
+    private func revokeLease(_ lease: Stamp) {
+        state.withLock { $0.grants.removeValue(forKey: lease) }?.load.resume(returning: nil)
+    }
+
+    /// Resumes a load with the outcome that the holder of its lease has reported.
+    /// - Parameter waiter: Receives the final result of the load.
+    /// - Returns: `false` if another holder reported first or the load has timed out. In that case, `waiter` is not called.
+    func deliver(_ outcome: LoadLease.Outcome, by holder: WaiterID, waiter: Waiter?) -> Bool {
+        let now = clock.nowForLoads()
+        let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
+            guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
+            var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
+            state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
+            return granted.load
+        }
+        load?.resume(returning: outcome)
+        return load != nil
+    }
+
+    // MARK: Timeouts
+
+    /// Fails loads that take too long. Called every 100 ms.
+    package func tick() {
+        handle(.tick)
+    }
+
+    /// Fails all current and future waiters, because ``tick()`` will no longer be called to time them out.
+    package func stop() {
+        let (waiting, granted) = state.withLock { state in
+            state.isStopped = true
+            defer {
+                state.waiting = [:]
+                state.grants = [:]
+            }
+            return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.grants)
+        }
+        for granted in granted.values {
+            granted.load.resume(returning: nil)
+        }
+        notify(waiting, .failed(Self.stopped))
+    }
+
+    var isShuttingDown: Bool { tasks.isStopped }
+
+    package var count: Int { state.withLock { $0.coalescer.count } }
+
+    private static var stopped: EngineError { EngineError(.shuttingDown, "The peer has stopped.") }
+
+    // MARK: Effects
+
+    private func handle(_ input: LoadCoalescer.Input, load: (@Sendable (Stamp) async -> LoadResult)? = nil) {
+        let now = clock.nowForLoads()
+        var effects: [LoadCoalescer.Effect] = []
+        state.withLock { $0.coalescer.handle(input, now: now, into: &effects) }
+        perform(effects, load: load)
+    }
+
+    private func perform(_ effects: [LoadCoalescer.Effect], load: (@Sendable (Stamp) async -> LoadResult)? = nil) {
+        for effect in effects {
+            switch effect {
+            case .startLoader(_, let lease):
+                if let load {
+                    start(lease, load)
+                }
+            case .resume:
+                break  // This occurs only in response to `.finished`, which is handled below.
+            case .grant(let waiter, let lease):
+                let old = state.withLock { $0.grants[lease]?.old }
+                resume([waiter], .lease(LoadLease(grantor: .local, number: waiter, old: old)))
+            case .noWaiterCanLoad(let lease):
+                revokeLease(lease)
+            case .timeOut(let waiters, let key, let lease):
+                cancel(lease)
+                let message =
+                    "The loader of cache \"\(cache.name)\" did not finish within loadTimeout (\(timeout)) for key "
+                    + "\(KeyText(key.bytes, isSecret: cache.keysAreSecret)). "
+                    + "Check that it does not read the same key through the cache, which would deadlock."
+                resume(waiters, .failed(EngineError(.loadTimedOut, message)))
+            case .cancelLoader(let lease):
+                cancel(lease)
+            case .reject(let waiter):
+                resume([waiter], .refused)
+            }
+        }
+    }
+
+    private func start(_ lease: Stamp, _ load: @escaping @Sendable (Stamp) async -> LoadResult) {
+        // Start the task under the lock. `finished` takes the same lock, so it cannot run before the task is in `state.tasks`.
+        let isStarted = state.withLock { state in
+            state.tasks[lease] = tasks.start {
+                var result = await load(lease)
+                if case .failed(is CancellationError) = result, self.tasks.isStopped {
+                    result = .failed(Self.stopped)
+                }
+                self.finished(lease, result)
+            }
+            return state.tasks[lease] != nil
+        }
+        if !isStarted {
+            finished(lease, tasks.isStopped ? .failed(Self.stopped) : .refused)
+        }
+    }
+
+    private func finished(_ lease: Stamp, _ result: LoadResult) {
+        var effects: [LoadCoalescer.Effect] = []
+        // `refused` and `notServing` do not count as failures, because they say nothing about the key's loader.
+        let hasFailed =
+            if case .failed = result {
+                true
+            } else {
+                false
+            }
+        let isUnstored =
+            if case .value(let loaded) = result {
+                !loaded.isStored
+            } else {
+                false
+            }
+        state.withLock { state in
+            state.tasks[lease] = nil
+            state.coalescer.handle(
+                .finished(lease: lease, hasFailed: hasFailed, isDiscarded: isUnstored),
+                now: clock.nowForLoads(),
+                into: &effects
+            )
+        }
+        for case .resume(var waiters, _) in effects {
+            switch result {
+            case .value(let loaded):
+                waiters.removeAll { moveToNewerLoad($0, ifStale: loaded.stamp, loaded.tags) }
+            case .absent:
+                waiters.removeAll { moveToNewerLoad($0, ifStale: lease, nil) }
+            default:
+                break
+            }
+            resume(waiters, result)
+        }
+    }
+
+    /// Moves a waiter to another load if the loaded value is too old for that waiter. The waiter keeps its ID, so it can still cancel.
+    private func moveToNewerLoad(_ id: WaiterID, ifStale stamp: Stamp, _ tags: ValueTags?) -> Bool {
+        guard let waiting = state.withLock({ $0.waiting[id] }), let miss = waiting.retryIfStale?(stamp, tags) else { return false }
+        let now = clock.nowForLoads()
+        var effects: [LoadCoalescer.Effect] = []
+        state.withLock { state in
+            guard state.waiting[id] != nil else { return }
+            state.waiting[id]?.retryIfStale = nil
+            state.coalescer.handle(
+                .miss(
+                    miss.key,
+                    waiter: id,
+                    lease: miss.lease,
+                    latestKnownStamp: miss.latestKnownStamp,
+                    continuesWithoutWaiters: waiting.continuesWithoutWaiters,
+                    canLoad: waiting.canLoad
+                ),
+                now: now,
+                into: &effects
+            )
+        }
+        perform(effects, load: miss.load)
+        return true
+    }
+
+    private func cancel(_ lease: Stamp) {
+        if let task = state.withLock({ $0.tasks.removeValue(forKey: lease) }) {
+            tasks.cancel(task)
+        }
+    }
+
+    private func resume(_ waiters: [WaiterID], _ result: LoadResult) {
+        notify(state.withLock { state in waiters.compactMap { state.waiting.removeValue(forKey: $0) } }, result)
+    }
+
+    private func notify(_ waiting: [Waiting], _ result: LoadResult) {
+        for waiting in waiting {
+            if let timer = waiting.timer {
+                timers.cancel(timer)
+            }
+            waiting.waiter(result)
+        }
+    }
+}

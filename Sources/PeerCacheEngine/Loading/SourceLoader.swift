@@ -1,0 +1,221 @@
+/// Gets a value from the data source, by running the application's loader or by granting a lease to a waiting caller.
+///
+/// It decides whether the result may be stored. The ``MissResolver`` that calls it decides how the result is stored and replicated.
+package final class SourceLoader: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    private let dependencyNode: DependencyGraph.Node
+    private let loads: SingleFlight
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let inputs: InputTracker
+
+    private let oversizedValueLog = LogThrottle<SingleTopic>()
+    let tooManyTagsLog = LogThrottle<SingleTopic>()
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        dependencyNode: DependencyGraph.Node,
+        loads: SingleFlight,
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        inputs: InputTracker
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.dependencyNode = dependencyNode
+        self.loads = loads
+        self.entries = entries
+        self.statistics = statistics
+        self.inputs = inputs
+    }
+
+    /// Whether the cache's values come from a data source, through its own loader or through `getOrLoad`.
+    var isReloadable: Bool {
+        cache.loader != nil || entries.hasStoredLoadedValue.load(ordering: .relaxed) || statistics.counters.value(.loads) > 0
+    }
+
+    /// Returns whether the key can be loaded, either by the cache's loader or by a waiting caller.
+    func canLoad(_ lease: Stamp) -> Bool {
+        cache.loader != nil || loads.canGrantLease(lease)
+    }
+
+    /// Loads a key from the data source. If a waiting caller can load the key, that caller is asked first. Otherwise, the loader runs.
+    /// - Parameters:
+    ///   - stamp: The stamp to store the result with. The default is `lease`.
+    ///   - old: Looks up the value that is being replaced. It is called only if that value is needed.
+    ///   - fill: Stores the loaded value or absence, and returns whether it was stored. The waiters receive the result either way.
+    /// - Returns: `nil` if the cache has no loader and no caller has loaded the key.
+    package func loadFromSource(
+        _ key: HashedKey,
+        lease: Stamp,
+        storedAs stamp: Stamp? = nil,
+        replacing old: () -> FoundValue? = { nil },
+        fill: (Content) async -> Bool
+    ) async -> LoadResult? {
+        let startedAt = ClusterClock.monotonicNanoseconds
+        let hasLoader = cache.loader != nil
+        if !hasLoader || loads.canGrantLease(lease), let end = await loads.grantLease(lease, replacing: old(), hasLoader: hasLoader) {
+            switch end {
+            case .loaded(let loaded):
+                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { loaded }
+            case .failed(let error):
+                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { throw error }
+            case .tooLarge:
+                await replace(key, by: .tombstone(), fill)
+                return .tooLarge
+            case .abandoned:
+                break
+            }
+        }
+        // The task is cancelled if the load timed out, all waiters left, or the peer is stopping. Fail instead of reporting a miss.
+        if Task.isCancelled {
+            return .failed(CancellationError())
+        }
+        guard let loader = cache.loader else { return nil }
+        return await storeLoadResult(key, stamp ?? lease, checksResult: cache.mayServeStale, since: startedAt, fill: fill) {
+            try await callLoader(
+                loader,
+                for: key,
+                old: loader.receivesOldValue ? old() : nil,
+                renewal: InputRenewal(building: key, in: inputs)
+            )
+        }
+    }
+
+    /// Runs a load, and stores its result if it is eligible.
+    /// - Parameters:
+    ///   - checksResult: If true, an absence is cached, and the load fails if its source version is older than the stored value's.
+    ///   - load: Produces the result, or returns `nil` if too many loaders are running.
+    func storeLoadResult(
+        _ key: HashedKey,
+        _ stamp: Stamp,
+        checksResult: Bool,
+        since startedAt: Int64,
+        fill: (Content) async -> Bool,
+        _ load: () async throws -> ErasedLoader.Result?
+    ) async -> LoadResult {
+        statistics.counters.add(.loads)
+        defer { statistics.metrics.loadDuration.recordNanoseconds(ClusterClock.monotonicNanoseconds - startedAt) }
+        do {
+            guard let result = try await load() else { return .refused }
+            guard let (bytes, object) = result.value else {
+                // A loader that uses `try?` returns nil when it is cancelled, and that must not remove the stored value.
+                if checksResult, result.isStored, !Task.isCancelled, let absence = entries.absence(of: key, ttl: result.ttl) {
+                    _ = await fill(absence)
+                }
+                // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
+                let remaining = entries.cachedAbsenceTTL(key) ?? cluster.millisecondsLeft(of: result.ttl, since: stamp)
+                return .absent(ttlMilliseconds: result.isStored ? remaining : 0)
+            }
+            // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
+            let ttl = entries.ttl(result.ttl, key.hash)
+            let remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0
+            var loaded = FoundValue(
+                bytes: bytes,
+                object: object,
+                stamp: stamp,
+                ttlMilliseconds: remaining,
+                source: .loaded,
+                isCacheable: false,
+                tags: result.tags
+            )
+            if bytes.readableBytes > cluster.valueBytesMax {
+                warnOfOversizedValue(bytes.readableBytes)
+                if result.isStored {
+                    await replace(key, by: cache.removal(by: bytes), fill)
+                }
+            } else if result.tags == .tooMany {
+                warnOfTooManyTags()
+                if result.isStored {
+                    await replace(key, by: cache.removal(by: bytes), fill)
+                }
+            } else if result.isStored {
+                loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
+                entries.adoptStoredTTL(&loaded, of: key)
+                loaded.isExpired = loaded.isStored && loaded.ttlMilliseconds == 0
+                if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
+                    dependencyNode.loadedEntries.insert(key, stamp: stamp)
+                }
+            }
+            if checksResult, result.isStored, entries.isOutdated(loaded, key) {
+                throw OutdatedSource()
+            }
+            return .value(loaded)
+        } catch {
+            statistics.counters.add(.loadErrors)
+            statistics.metrics.loadError.withLock { $0 = error }
+            return .failed(error)
+        }
+    }
+
+    /// Removes the stored value. Call this if a newer value was loaded but cannot be stored, so that reads stop returning the old value.
+    private func replace(_ key: HashedKey, by removal: Content, _ fill: (Content) async -> Bool) async {
+        if key.withView(entries.storedInfo)?.isTombstone == false {
+            _ = await fill(removal)
+        }
+    }
+
+    /// Counts an oversized value and warns once. Local waiters still receive such a value, but remote callers must load it themselves.
+    private func warnOfOversizedValue(_ byteCount: Int) {
+        statistics.counters.add(.valuesTooLarge)
+        guard oversizedValueLog.admits() else { return }
+        cluster.logger.warning(
+            "Loaded value is too large to store; every read will load it again",
+            metadata: [
+                LogKey.cache.rawValue: "\(cache.name)",
+                LogKey.reason.rawValue: "\(byteCount) bytes encoded; \(cluster.valueLimitDescription)",
+            ]
+        )
+    }
+
+    /// Chooses the TTL of a value that a caller has loaded. Otherwise, the caller and the key's owner would apply different jitter.
+    package func resolveTTL(of result: inout ErasedLoader.Result, _ key: HashedKey) {
+        if result.value != nil {
+            result.ttl = entries.ttl(result.ttl, key.hash)
+        }
+    }
+
+    /// Calls the cache's loader, and records its inputs.
+    func callLoader(
+        _ loader: ErasedLoader,
+        for key: HashedKey,
+        old: FoundValue?,
+        renewal: InputRenewal? = nil
+    ) async throws -> ErasedLoader.Result? {
+        try await cluster.traceLoad(cache: cache.name) {
+            guard let recorder = inputs.makeInputRecorder(renewal: renewal) else {
+                return try await loader.load(key.bytes, old)
+            }
+            let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder, tracker: inputs)
+            let old = old?.isReusable == true ? old : nil
+            guard var result = try await context.run({ try await loader.load(key.bytes, old) }) else { return nil }
+            recorder.apply(to: &result, of: key, in: inputs, old: old)
+            return result
+        }
+    }
+
+    private func warnOfTooManyTags() {
+        guard tooManyTagsLog.admits() else { return }
+        cluster.logger.warning(
+            "A loaded value has too many tags and was not stored. Replace some of its tags with a common tag.",
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.reason.rawValue: "the limit is \(ValueTags.countMax) tags"]
+        )
+    }
+
+    /// Tells the store that the cache's values can be loaded again. If the store has no room to record that, the next tick tries again.
+    func tick() {
+        if cache.failure == nil, isReloadable {
+            try? store.setReloadable(cache.index)
+        }
+    }
+}
+
+/// The error that a load fails with if the loaded value has a lower source version than the stored value.
+struct OutdatedSource: Error, CustomStringConvertible {
+    var description: String { "The loader returned a lower source version than the cached one." }
+}

@@ -1,0 +1,147 @@
+/// Counts one cache's reads and failures, and works out why a key has missed. Metrics, `explain` and the admin page read the results.
+package final class CacheStatistics: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    package let hotKeys: HotKeys
+    private let lostSlots: LostSlotTracker
+    package let metrics: CacheMetrics
+    let auditSampler: AuditSampler?
+    private let entries: CacheEntries
+
+    package let counters = StripedCounters<CacheCounter>()
+    /// Counts failed operations by error code. See ``recordFailure(_:)``.
+    package let errors = StripedCounters<ErrorKind>()
+    package let history = ReadHistory()
+    /// The number of reads that returned a miss because no replica of the key responded.
+    package let unansweredReads = Atomic(0)
+    private let decodeFailureLog = DecodeFailureLog()
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        hotKeys: HotKeys,
+        lostSlots: LostSlotTracker,
+        metrics: CacheMetrics,
+        auditSampler: AuditSampler?,
+        entries: CacheEntries
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.hotKeys = hotKeys
+        self.lostSlots = lostSlots
+        self.metrics = metrics
+        self.auditSampler = auditSampler
+        self.entries = entries
+    }
+
+    package func recordRead(_ key: HashedKey, _ source: ValueSource, _ reason: WireMiss? = nil) {
+        hotKeys.read(key.bytes, cache.index)
+        sampleForAudit(key.hash)
+        switch source {
+        case .own:
+            counters.add(.ownHits)
+        case .peer, .fallback:
+            counters.add(.peerHits)
+        case .loaded, .absent, .near:
+            recordMiss(key, source, reason)
+            return
+        }
+        history.record(key.hash, source)
+    }
+
+    /// Makes a key that was read a candidate for the next audit, if this peer owns the key.
+    package func sampleForAudit(_ hash: UInt64) {
+        if let auditSampler, cluster.routing.isOwned(hash) {
+            auditSampler.recordRead(hash)
+        }
+    }
+
+    /// Counts a failed operation by its error code, and returns the error for rethrowing. An error from the loader counts as `.loadFailed`,
+    /// which is also the code that callers on other peers see. Cancellation of the caller is not counted.
+    package func recordFailure(_ error: any Error) -> any Error {
+        if error.coded?.underlying is TooManyLoads {
+            counters.add(.loadsRefused)
+        }
+        if !(error is CancellationError && Task.isCancelled) {
+            errors.add(error.coded?.kind ?? .loadFailed)
+        }
+        return error
+    }
+
+    /// Returns the reason for a miss on a key that this peer owns.
+    package func missReason(_ key: HashedKey) -> WireMiss {
+        // A released value normally lives on at other peers, so the release does not explain why the value is gone.
+        if let removal = entries.removalRecord(key), removal.cause != .released {
+            return WireMiss(removal.cause)
+        }
+        return lostSlots.covers(key.slot, copies: cache.options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
+    }
+
+    /// Records a miss by a local caller.
+    /// - Parameters:
+    ///   - source: Either `loaded` or `absent`.
+    ///   - reported: The reason that the owner or the codec gave. If `nil`, the reason is looked up in the local store or ``history``.
+    func recordMiss(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
+        let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : history.lastMiss(key.hash))
+        counters.add(reason?.counter ?? .missedUntold)
+        history.record(key.hash, source, reason)
+    }
+
+    /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
+    package func inspect(_ key: HashedKey) -> Inspection {
+        let info = key.withView(entries.storedInfo).flatMap { cluster.hasExpired($0.expiry) ? nil : $0 }
+        if let info, !info.isTombstone {
+            return .stored(info.stamp, ttlMilliseconds: entries.millisecondsLeft(info))
+        }
+        let now = cluster.milliseconds
+        let record = entries.removalRecord(key)
+        let age = record.map { removal in
+            removal.stamp.map { now - min(now, $0.milliseconds) } ?? UInt64(max(0, removal.at.distance(to: Tick(milliseconds: now))))
+                * Tick.milliseconds
+        }
+        return .missing(missReason(key), millisecondsAgo: age, removal: info?.stamp ?? .zero, cause: record?.cause)
+    }
+
+    /// Counts and logs a codec's error.
+    package func recordDecodeFailure(_ error: any Error) {
+        counters.add(.decodeFailures)
+        decodeFailureLog.warn(of: error, cache: cache.name, isSecret: cache.keysAreSecret, to: cluster.logger)
+    }
+}
+
+extension WireMiss {
+    init(_ cause: RemovalCause) {
+        self =
+            switch cause {
+            case .expired:
+                .expired
+            case .evicted, .notStored:
+                .evicted
+            case .removed, .outdated:
+                .removed
+            case .tagged:
+                .removedByTag
+            case .released:
+                .neverHeld
+            }
+    }
+
+    package var counter: CacheCounter {
+        switch self {
+        case .neverHeld:
+            .missedNeverHeld
+        case .expired:
+            .missedExpired
+        case .evicted:
+            .missedEvicted
+        case .removed:
+            .missedRemoved
+        case .removedByTag:
+            .missedTagged
+        case .undecodable:
+            .missedUndecodable
+        case .ownerLost:
+            .missedLost
+        }
+    }
+}

@@ -1,0 +1,94 @@
+/// Adds one cache's values to the near cache of this process, and drops them when they change. Hits go through ``NearReader`` instead.
+package final class NearEntries: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let store: ByteStore
+    package let near: NearStore
+    package let coherence: NearCoherence
+    private let nearRenewer: NearRenewer
+
+    package let decodedSize = DecodedSize()
+    let sampler: NearSampler
+
+    init(cluster: Cluster, cache: CacheDescriptor, store: ByteStore, near: NearStore, coherence: NearCoherence, nearRenewer: NearRenewer) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.near = near
+        self.coherence = coherence
+        self.nearRenewer = nearRenewer
+        sampler = NearSampler(clock: cluster.clock, interval: cache.usesNear ? cache.options.nearSampling : 0)
+    }
+
+    func invalidateNearEntries(of key: HashedKey, below stamp: Stamp) {
+        guard cache.usesNear else { return }
+        dropNear(key, below: stamp)
+        coherence.changed(key.hash, stamp)
+    }
+
+    /// Returns a token that detects concurrent invalidations, or `nil` if the near cache is off. Take it before a read or write begins.
+    package func nearToken(_ hash: UInt64) -> NearStore.Token? {
+        cache.usesNear ? near.token(hash: hash, cache: cache.index.value, nowMilliseconds: ClusterClock.coarseMilliseconds) : nil
+    }
+
+    /// Adds an entry to the near cache. Its lifetime counts from the `token`, because the response may have been delayed.
+    /// - Parameter ttlMilliseconds: The value's remaining TTL, or `nil` if it does not expire.
+    package func keepNear(
+        _ object: AnyObject,
+        for key: HashedKey,
+        bytes: Int,
+        stamp: Stamp,
+        ttlMilliseconds: UInt64?,
+        token: NearStore.Token,
+        isWrite: Bool
+    ) {
+        let lifetime = min(
+            ttlMilliseconds ?? .max,
+            max(cache.nearMilliseconds, cache.renewsNearEntries ? NearCoherence.renewableMilliseconds : 0)
+        )
+        key.withView { key in
+            _ = near.insert(
+                object,
+                hash: key.hash,
+                cache: cache.index.value,
+                key: key.bytes,
+                encodedBytes: bytes,
+                stamp: stamp,
+                expires: token.milliseconds + min(cache.nearMilliseconds, lifetime),
+                deadline: token.milliseconds + lifetime,
+                nowMilliseconds: ClusterClock.coarseMilliseconds,
+                token: token,
+                isWrite: isWrite
+            )
+        }
+    }
+
+    /// Drops the key's near-cache entry if it is older than `stamp`, and rejects older values from now on. A `nil` stamp drops any entry.
+    package func dropNear(_ key: HashedKey, below stamp: Stamp?) {
+        if cache.usesNear {
+            key.withView { dropNear($0, below: stamp ?? cluster.makeStamp(above: .zero)) }
+        }
+    }
+
+    package func dropNear(_ key: KeyView, below stamp: Stamp) {
+        guard cache.usesNear else { return }
+        _ = near.invalidate(hash: key.hash, cache: cache.index.value, key: key.bytes, upTo: stamp)
+    }
+
+    /// Returns the stamp for invalidating near-cache entries after a write. Entries with a lower stamp are dropped. This is normally the
+    /// write's own stamp. In a versioned cache, however, the replaced entry can have a higher stamp than the write. The eviction watermark
+    /// is at least as high as the replaced entry's stamp, so the watermark is used if it is higher.
+    package func nearInvalidationStamp(_ hash: UInt64, _ stamp: Stamp) -> Stamp {
+        cache.types.isVersioned ? max(stamp, store.watermark(of: BucketIndex(hash: hash))) : stamp
+    }
+
+    /// Handles a read of an expired entry, and returns whether the entry has been extended.
+    func extend(_ key: KeyView) -> Bool {
+        nearRenewer.extend(key, in: cache)
+    }
+
+    /// Disables the near cache permanently, because a stopped peer receives no more invalidations.
+    func stop() {
+        near.raiseClearWatermark(cache.index.value, to: Stamp(clock: .max, origin: 0))
+    }
+}

@@ -1,0 +1,49 @@
+/// Serves reads while this peer is still taking over a slot, by forwarding them to the peer that has the data (`protocol.md, "Takeover"`).
+///
+/// Waiting for the slot would be too slow. A busy cache reads from all slots within seconds, so reads would wait for most of the transfer.
+extension KeyOwner {
+    /// Limits concurrent forwarded reads. This bounds the memory for their responses, and leaves room for the slot transfer's requests.
+    static let maxForwardedReads = 256
+
+    private static let forwardedReadTimeout = RequestTimeout(.milliseconds(250))
+
+    /// Reads a key from the member that is transferring the key's slot to this peer. This may be called on an event loop.
+    /// - Parameter completion: Receives the value, or `nil` if the read failed or missed. After `nil`, the slot moves to the front of the
+    ///   transfer queue, and the caller must retry the read. The key cannot be loaded until its slot has arrived.
+    func readFromTakeoverSource(_ key: HashedKey, completion: @escaping @Sendable (FoundValue?) -> Void) {
+        @Sendable func complete(_ found: FoundValue?) {
+            replicator.forwardedReads.subtract(1, ordering: .relaxed)
+            if found == nil {
+                replicator.prioritize(key.slot)
+            } else {
+                cluster.counters.add(.warmHits)
+            }
+            completion(found)
+        }
+        let hasRoom = replicator.forwardedReads.add(1, ordering: .relaxed).newValue <= Self.maxForwardedReads
+        if !hasRoom || cluster.tasks.start({ complete(await self.fetchFromTakeoverSource(key)) }) == nil {
+            complete(nil)
+        }
+    }
+
+    private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
+        guard let source = replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
+        // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
+        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
+            ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
+            case .found(var found) = await cluster.fetch(
+                key,
+                of: cache,
+                from: source,
+                timeout: Self.forwardedReadTimeout,
+                onlyIfSmall: true
+            )
+        else { return nil }
+        let isCurrent = key.bytes.withUnsafeBytes {
+            store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
+        }
+        // Forbid near-caching. This peer has not registered the reader, so it would not send the reader invalidations.
+        found.isCacheable = false
+        return isCurrent ? found : nil
+    }
+}

@@ -1,0 +1,68 @@
+/// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
+extension KeyOwner {
+    /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
+    /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
+    package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
+        // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
+        let latestStamp = entries.knownStamp(key)
+        if replicator.admitRequest(for: key.hash, cluster.routing) {
+            if let found = entries.storedValue(key) {
+                recordRead(key.hash)
+                return VersionedValue(found: found, latestKnownStamp: found.stamp, updateLock: updateLock)
+            }
+            var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
+            versioned.updateLock = updateLock
+            // Check again that this peer serves the slot. If the slot was just released, the key may still have a value on the new owner.
+            // Reporting a miss would make the update start from an empty value.
+            if replicator.isServing(key.hash) {
+                return versioned
+            }
+        }
+        updateQueue.release(key.bytes, updateLock)
+        return nil
+    }
+
+    /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
+    package func inheritAttributes(
+        _ content: Content,
+        preserving preserved: UpdateAction.PreservedAttributes,
+        of key: KeyView,
+        seen: Stamp
+    )
+        -> Content?
+    {
+        guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
+        guard let info = entries.storedInfo(key), info.stamp == seen else { return nil }
+        if preserved.contains(.expiry) {
+            ttl = entries.millisecondsLeft(info).map(Duration.init(milliseconds:))
+        }
+        if preserved.contains(.tags), info.tagCount > 0 {
+            tags = store.tags(cache.id(key.hash), key.bytes.bytes)
+        }
+        return .value(bytes, ttl: ttl, isFill: isFill, tags: tags)
+    }
+
+    /// Reads a key from the backing store for an update, without running the loader. The update still detects a concurrent write, because
+    /// that write changes the key's stamp.
+    private func readThroughForUpdate(_ key: HashedKey, above latestStamp: Stamp) async -> VersionedValue? {
+        guard cache.hasBackingStore else { return nil }
+        let lease = LoadToken(stamp: cluster.makeStamp(above: latestStamp), placement: cluster.routing.digest)
+        guard case .found(let loaded, _) = await primaryResolver.readThrough(key, lease) else { return nil }
+        return VersionedValue(
+            found: FoundValue(bytes: loaded.bytes, stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, source: .own),
+            latestKnownStamp: lease.stamp
+        )
+    }
+
+    /// Whether the caller holds the key's lock, but cannot write yet because the renewal of this peer's ownership lease is late.
+    func isWaitingForRenewal(_ key: HashedKey, lockedBy token: UInt64) -> Bool {
+        !replicator.lease.allowsWrites && replicator.lease.isHeld && updateQueue.isLocked(key.bytes, by: token)
+    }
+
+    /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.
+    package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
+        while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
+            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
+        }
+    }
+}

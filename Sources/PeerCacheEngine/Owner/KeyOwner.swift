@@ -1,0 +1,111 @@
+/// Implements the owner's side of a primary-backup cache (`protocol.md, "Request handling on the owner"`).
+///
+/// It reads and writes keys for local callers, other peers and other regions, but only while this peer serves the key's slot. This file
+/// contains the read path, whose misses go to the ``KeyLoader``.
+package final class KeyOwner: Sendable {
+    let cluster: Cluster
+    let cache: CacheDescriptor
+    let store: ByteStore
+    package let replicator: Replicator
+    package let writes: WriteTracking
+    package let backingStore: (any BackingStore)?
+    package let observers: [any WriteObserver]
+    let entries: CacheEntries
+    let statistics: CacheStatistics
+    let nearCache: NearEntries
+    let replicaWriter: ReplicaWriter
+    let primaryResolver: PrimaryBackupResolver
+    let keyLoader: KeyLoader
+
+    /// Orders competing updates of keys that this peer owns.
+    package let updateQueue = UpdateQueue()
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        store: ByteStore,
+        replicator: Replicator,
+        writes: WriteTracking,
+        backingStore: (any BackingStore)?,
+        observers: [any WriteObserver],
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        nearCache: NearEntries,
+        replicaWriter: ReplicaWriter,
+        primaryResolver: PrimaryBackupResolver,
+        keyLoader: KeyLoader
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.store = store
+        self.replicator = replicator
+        self.writes = writes
+        self.backingStore = backingStore
+        self.observers = observers
+        self.entries = entries
+        self.statistics = statistics
+        self.nearCache = nearCache
+        self.replicaWriter = replicaWriter
+        self.primaryResolver = primaryResolver
+        self.keyLoader = keyLoader
+    }
+
+    /// The result of a read, as far as the owner can determine it without waiting.
+    package enum LocalRead<Value> {
+        case found(Value)
+        /// The key has no value, and this peer has no way to load it.
+        case absent
+        /// The key is not stored. ``KeyLoader/joinLoad(_:intent:)`` will find or load it.
+        case needsLoad
+        /// This peer does not have the key's slot yet. ``KeyOwner/readFromTakeoverSource(_:completion:)`` may find the value.
+        case takingOver
+        /// This peer does not serve the key's slot.
+        case refused
+    }
+
+    /// Reads a key from the local store, if this peer serves the key's slot.
+    /// - Parameter lookUp: Reads the value from the local store, in the form that the caller needs.
+    package func read<Value>(_ hash: UInt64, _ routing: Routing, intent: ReadIntent = .get, lookUp: () -> Value?) -> LocalRead<Value> {
+        let admission = replicator.access(to: hash).admit(isOwner: routing.isOwned(hash))
+        guard admission == .admitted else {
+            return admission == .takingOver ? .takingOver : .refused
+        }
+        if let value = lookUp() {
+            recordRead(hash)
+            return .found(value)
+        }
+        if intent.callerCanLoad || cache.hasDataSource {
+            return .needsLoad
+        }
+        // Check again, because the slot may have been handed off and released during the lookup. The miss would then be false.
+        return replicator.isServing(hash) ? .absent : .refused
+    }
+
+    package func storedValue(_ key: HashedKey) -> FoundValue? {
+        guard let found = entries.storedValue(key) else { return nil }
+        keyLoader.refreshIfDue(key, found)
+        return found
+    }
+
+    /// Records a read. Reads are reported to the replicas, so that they do not evict the key (`protocol.md, "Isolation of caches"`).
+    func recordRead(_ hash: UInt64) {
+        if cache.copies > 1 {
+            replicator.recentReads.record(cache.id(hash))
+        }
+        statistics.auditSampler?.recordRead(hash)
+    }
+
+    /// Counts a read of a value without copying it. Returns the value's stamp, or `nil` if this peer does not serve a fresh value.
+    func touch(_ key: KeyView, _ routing: Routing) -> Stamp? {
+        let outcome = read(key.hash, routing) {
+            var found: EntryInfo?
+            _ = entries.visitStored(key, upTo: 0) { info, _ in found = info }
+            return found
+        }
+        guard case .found(let info) = outcome else { return nil }
+        if keyLoader.isRefreshDue(key.hash, info) {
+            keyLoader.refresh(HashedKey(bytes: Array(key.bytes), hash: key.hash), above: info.stamp)
+        }
+        return info.stamp
+    }
+}

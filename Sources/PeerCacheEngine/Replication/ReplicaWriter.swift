@@ -1,0 +1,179 @@
+/// Sends the writes and loaded values of a key's owner to the other replicas, and reports the replicas that may have missed one.
+package final class ReplicaWriter: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let replicator: Replicator
+    private let writes: WriteTracking
+
+    init(cluster: Cluster, cache: CacheDescriptor, replicator: Replicator, writes: WriteTracking) {
+        self.cluster = cluster
+        self.cache = cache
+        self.replicator = replicator
+        self.writes = writes
+    }
+
+    package func otherReplicas(_ hash: UInt64) -> [PeerID] {
+        let routing = cluster.routing
+        return cache.copies == 1 ? [] : routing.replicas(hash, copies: cache.copies).filter { $0 != routing.me }
+    }
+
+    /// Sends a write to the replicas without waiting for acknowledgements.
+    package func send(_ content: Content, of key: HashedKey, stamp: Stamp, to replicas: [PeerID]) {
+        for replica in replicas {
+            let isSent = cluster.post(cache.message(.replicate(stamp), key: key.bytes, content: content), to: replica)
+            cluster.counters.add(isSent ? .copiesSent : .copiesDropped)
+            if !isSent {
+                replicator.missed(key.hash, by: replica)
+            }
+        }
+    }
+
+    /// Like ``send(_:of:stamp:to:)``, but also reports to ``ReplicationTracker`` when the write has been sent.
+    func sendTracked(_ content: Content, of key: HashedKey, stamp: Stamp, to others: [PeerID], bufferIndex: Int) {
+        if content.large != nil {
+            // Wait for the replicas to acknowledge a large value. ``ReplicationTracker`` cannot verify its delivery, because the value is
+            // sent in chunks and the tracker's request could arrive before the last chunk.
+            let isStarted = cluster.tasks.start { [self] in
+                let timeout = cluster.requestTimeout
+                _ = await replicateAndWait(content, of: key, stamp: stamp, by: others.count, of: others, within: timeout)
+                writes.replication.endWrite(bufferIndex)
+            }
+            if isStarted != nil {
+                return
+            }
+        }
+        writes.replication.willSend(bufferIndex, key.hash, to: others)
+        send(content, of: key, stamp: stamp, to: others)
+        writes.replication.endWrite(bufferIndex)
+    }
+
+    /// Sends a write to the replicas, and waits until `count` of them have the write or a newer entry. Returns whether they did in time.
+    func replicateAndWait(
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        by count: Int,
+        of replicas: [PeerID],
+        within timeout: Duration
+    ) async -> Bool {
+        cluster.counters.add(.copiesSent, UInt64(replicas.count))
+        if replicas.count == 1 {
+            return await replicate(content, of: key, stamp: stamp, replicas[0], within: timeout)
+        }
+        return await withTaskGroup(of: Bool.self) { group in
+            for replica in replicas {
+                group.addTask { await self.replicate(content, of: key, stamp: stamp, replica, within: timeout) }
+            }
+            var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
+            for await isConfirmed in group {
+                confirmations.record(isConfirmed: isConfirmed)
+                if confirmations.isFinished {
+                    break
+                }
+            }
+            // This cancels only the waiting. The writes are already in flight.
+            group.cancelAll()
+            return confirmations.isConfirmed
+        }
+    }
+
+    /// Like ``replicateAndWait(_:of:stamp:by:of:within:)``, but keeps waiting for the slower replicas in the background.
+    ///
+    /// Only a response proves that a large value has arrived, so cancelling a request marks its replica as stale. Two writes could then
+    /// leave all replicas stale, and a crash of the owner would lose the whole slot.
+    /// - Parameter bufferIndex: The result of ``ReplicationTracker/beginWrite()``. The write ends when the last request has finished.
+    func replicateLargeAndWait(
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        by count: Int,
+        of replicas: [PeerID],
+        within timeout: Duration,
+        ending bufferIndex: Int?
+    ) async -> Bool {
+        // While its caller waits, a value queues for the connections. Refusing it would mark all replicas as stale after a short burst.
+        let byteCount = content.large?.readableBytes ?? 0
+        let awaitedBytes = replicator.awaitedLargeBytes.withLock { total -> Int in
+            total += byteCount
+            return total
+        }
+        let hasReturned = Lock(false)
+        let isAbandoned: (@Sendable () -> Bool)?
+        if awaitedBytes <= Replicator.awaitedLargeBytesMax {
+            isAbandoned = { hasReturned.withLock { $0 } }
+        } else {
+            isAbandoned = nil
+        }
+
+        let (responses, continuation) = AsyncStream.makeStream(of: Bool.self, bufferingPolicy: .bufferingOldest(replicas.count))
+        let replicateToAll: @Sendable () async -> Void = { [self] in
+            await withTaskGroup(of: Void.self) { group in
+                for replica in replicas {
+                    group.addTask {
+                        let isConfirmed = await self.replicate(
+                            content,
+                            of: key,
+                            stamp: stamp,
+                            replica,
+                            within: timeout,
+                            isAbandoned: isAbandoned
+                        )
+                        continuation.yield(isConfirmed)
+                    }
+                }
+            }
+            continuation.finish()
+            if let bufferIndex {
+                // The tracker only starts a round if it has something to check, and callers trim their journals only after a round.
+                writes.replication.willSend(bufferIndex, key.hash, to: replicas)
+                writes.replication.endWrite(bufferIndex)
+            }
+        }
+        cluster.counters.add(.copiesSent, UInt64(replicas.count))
+        if cluster.tasks.start(replicateToAll) == nil {
+            await replicateToAll()
+        }
+        var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
+        for await isConfirmed in responses {
+            confirmations.record(isConfirmed: isConfirmed)
+            guard !confirmations.isFinished else { break }
+        }
+        hasReturned.withLock { $0 = true }
+        replicator.awaitedLargeBytes.withLock { $0 -= byteCount }
+        return confirmations.isConfirmed
+    }
+
+    private func replicate(
+        _ content: Content,
+        of key: HashedKey,
+        stamp: Stamp,
+        _ replica: PeerID,
+        within timeout: Duration,
+        isAbandoned: (@Sendable () -> Bool)? = nil
+    ) async -> Bool {
+        let message = cache.message(.replicate(stamp), key: key.bytes, content: content)
+        let response = await cluster.call(replica, message, timeout: RequestTimeout(timeout), isAbandoned: isAbandoned)
+        switch response {
+        // A small write may still arrive, so let ``ReplicationTracker`` verify its delivery. This does not work for a large write, because
+        // the tracker's request could arrive before the value's last chunk.
+        case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
+            writes.replication.sent(key.hash, to: replica)
+        default:
+            let result =
+                response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !hasExpired(content, stamp)) }
+                ?? .missed
+            if result == .missed {
+                replicator.missed(key.hash, by: replica)
+            }
+            return result == .confirmed
+        }
+        return false
+    }
+
+    /// Returns whether the value has expired or will expire within 128 ms. Replicas need not keep such a value. The margin exists because a
+    /// store can expire a value 64 ms too early, and the peers' clocks can differ by another 64 ms.
+    private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
+        guard case .value(_, let ttl?, _, _) = content else { return false }
+        return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil
+    }
+}

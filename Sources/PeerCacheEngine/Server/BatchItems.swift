@@ -1,0 +1,61 @@
+/// Builds the body of a `getMany` response. Keys that the caller must read individually are omitted.
+struct BatchItems: Sendable {
+    /// The maximum size of the body. A body of this size is still small enough to be sent without chunking.
+    static let bytesMax = 224 * 1024
+
+    private var bytes: [UInt8] = []
+    /// The lowest invalidation sequence number among the items. Zero forbids near-caching, so one zero forbids it for all items.
+    private var near: UInt64?
+
+    var isEmpty: Bool { bytes.isEmpty }
+
+    private let withTags: Bool
+
+    init(count: Int, withTags: Bool) {
+        self.withTags = withTags
+        bytes.reserveCapacity(count * 128)
+    }
+
+    mutating func append(unloaded index: Int) {
+        WireItems.append(unloaded: index, to: &bytes)
+    }
+
+    mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?) {
+        if bytes.count + value.count + (metadata?.tags.bytes.count ?? 0) <= Self.bytesMax {
+            WireItems.append(index, value, metadata, to: &bytes)
+        }
+    }
+
+    /// Appends the result of a load.
+    /// - Parameters:
+    ///   - near: The invalidation sequence number, or `nil` if the caller does not use its near cache.
+    ///   - hasLoader: Whether this peer has a loader. If not, a miss is reported as unloaded, so that the caller can try its own loader.
+    mutating func append(_ result: LoadResult, _ index: Int, near: UInt64?, hasLoader: Bool) {
+        if let near {
+            recordNearNumber(near: near)
+        }
+        switch result {
+        case .value(let loaded):
+            let tags = withTags ? loaded.tags : .empty
+            let metadata =
+                near == nil ? nil : WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            loaded.bytes.withUnsafeReadableBytes { append(index, $0, metadata) }
+        case .absent:
+            if hasLoader {
+                WireItems.append(absent: index, to: &bytes)
+            } else {
+                append(unloaded: index)
+            }
+        case .lease, .tooLarge, .notServing, .refused, .failed:
+            break
+        }
+    }
+
+    mutating func recordNearNumber(near number: UInt64) {
+        near = min(near ?? .max, number)
+    }
+
+    func send(_ reply: Reply) {
+        bytes.withUnsafeBytes { reply.send(borrowed: $0, nearNumber: near ?? 0) }
+    }
+}

@@ -1,0 +1,151 @@
+/// Sends stored values and the results of loads to other peers. Primary-backup and strict caches share it.
+package final class CacheResponder: Sendable {
+    private let cluster: Cluster
+    private let replicator: Replicator
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let sharing: NearSharing
+    private let resolver: any MissResolver
+    private let keyLoader: KeyLoader
+
+    init(
+        cluster: Cluster,
+        replicator: Replicator,
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        sharing: NearSharing,
+        resolver: any MissResolver,
+        keyLoader: KeyLoader
+    ) {
+        self.cluster = cluster
+        self.replicator = replicator
+        self.entries = entries
+        self.statistics = statistics
+        self.sharing = sharing
+        self.resolver = resolver
+        self.keyLoader = keyLoader
+    }
+
+    /// Responds with the stored value. Returns `false` without responding if there is no value or `isStillValid` returns `false`.
+    /// - Parameters:
+    ///   - usesNear: Whether the caller keeps a near-cache entry, and must therefore be registered for invalidations.
+    ///   - onlyIfSmall: Whether to ignore a value that is large enough to be sent in chunks.
+    ///   - refreshes: Whether to refresh the value if it is due.
+    ///   - missStatus: The status to send if a large value is gone or invalid by the time it is copied, which happens after this returns.
+    package func respondWithStoredValue(
+        to request: CacheRequest,
+        usesNear: Bool = false,
+        orExpired: Bool = false,
+        onlyIfSmall: Bool = false,
+        refreshes: Bool = false,
+        else missStatus: ResponseStatus = .absent,
+        if isStillValid: @escaping @Sendable () -> Bool = { true }
+    ) -> Bool {
+        let reply = request.reply
+        var isAnswered = false
+        var largeBytes = 0
+        var refreshStamp: Stamp?
+        let reader = usesNear ? reply.connection.peer : nil
+        let now = cluster.clock.tick()
+        _ = sharing.visitForReader(request.view, upTo: WireLimits.chunkBytes, for: reader, now: now, orExpired: orExpired, withTags: true) {
+            info,
+            content,
+            near in
+            guard isStillValid() else { return }
+            isAnswered = true
+            if refreshes, keyLoader.isRefreshDue(request.hash, info) {
+                refreshStamp = info.stamp
+            }
+            guard content.byteCount == info.valueBytes + info.tagBytes else {
+                largeBytes = info.valueBytes
+                return
+            }
+            content.withUnsafeBytes { bytes in
+                let (tags, value) = info.split(bytes)
+                reply.send(
+                    borrowed: value,
+                    tags: tags,
+                    stamp: info.stamp,
+                    ttlMilliseconds: entries.millisecondsLeft(info),
+                    nearNumber: near
+                )
+            }
+        }
+        if let refreshStamp {
+            keyLoader.refresh(request.key, above: refreshStamp)
+        }
+        guard largeBytes > 0 else { return isAnswered }
+        if onlyIfSmall {
+            return false
+        }
+        respondWithLargeValue(
+            request.key,
+            byteCount: largeBytes,
+            reply,
+            usesNear: usesNear,
+            orExpired: orExpired,
+            else: missStatus,
+            if: isStillValid
+        )
+        return true
+    }
+
+    /// Responds with a miss and the key's latest known stamp. Rejects the request if that stamp is lost because the slot was released.
+    package func respondWithMiss(to request: CacheRequest) {
+        let reply = request.reply
+        guard resolver.hasSlot(request.hash) else {
+            return reply.reject(.notReplica)
+        }
+        reply.send(.absent(known: entries.latestKnownStamp(request.view), ttlMilliseconds: entries.cachedAbsenceTTL(request.key)))
+    }
+
+    /// Answers with a large stored value. The value is copied off the event loop, and only when the connection has room for it.
+    func respondWithLargeValue(
+        _ key: HashedKey,
+        byteCount: Int,
+        _ reply: Reply,
+        usesNear: Bool,
+        orExpired: Bool = false,
+        miss: WireMiss? = nil,
+        else missStatus: ResponseStatus,
+        if isStillValid: @escaping @Sendable () -> Bool = { true }
+    ) {
+        reply.connection.reserve(for: byteCount, request: reply.id, isRetainedByQueue: false) { [self] in
+            let respond: @Sendable () -> Void = { [self] in
+                defer { reply.connection.releaseReservation(bytes: byteCount) }
+                guard let found = entries.storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
+                    // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
+                    if missStatus == .noLoader, !replicator.isServing(key.hash) {
+                        return reply.send(cluster.notOwner)
+                    }
+                    return reply.send(missStatus == .absent ? .absent(known: entries.knownStamp(key)) : .rejected(missStatus))
+                }
+                let near = usesNear ? sharing.share(key, found.stamp, with: reply.connection.peer) : 0
+                reply.send(.value(found, nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
+            }
+            if cluster.tasks.start(respond) == nil {
+                respond()
+            }
+        }
+    }
+
+    package func respond(_ reply: Reply, with result: LoadResult, nearNumber: UInt64 = 0, miss: WireMiss? = nil) {
+        switch result {
+        case .value(let loaded) where loaded.bytes.readableBytes <= reply.connection.limits.valueBytesMax:
+            reply.send(.value(loaded, nearNumber: nearNumber, miss: miss))
+        case .value, .tooLarge:
+            reply.reject(.valueTooLarge)
+        case .absent(let ttl):
+            reply.send(.absent(miss: miss, ttlMilliseconds: ttl))
+        case .lease(let lease):
+            reply.send(.load(lease: lease.number, replacing: lease.old, miss: miss))
+        case .notServing:
+            reply.send(cluster.notOwner)
+        case .refused:
+            statistics.counters.add(.loadsRefused)
+            reply.reject(.overloaded)
+        case .failed(let error):
+            reply.send(Response(loadError: error))
+        }
+    }
+}

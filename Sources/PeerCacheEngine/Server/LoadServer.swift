@@ -1,0 +1,80 @@
+/// Serves the requests of other peers that replace a value or end a load lease. They are the same for primary-backup and strict caches.
+final class LoadServer: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let statistics: CacheStatistics
+    private let keyLoader: KeyLoader
+    private let responder: CacheResponder
+
+    init(cluster: Cluster, cache: CacheDescriptor, statistics: CacheStatistics, keyLoader: KeyLoader, responder: CacheResponder) {
+        self.cluster = cluster
+        self.cache = cache
+        self.statistics = statistics
+        self.keyLoader = keyLoader
+        self.responder = responder
+    }
+
+    /// Replaces a value that the caller cannot decode.
+    func serveReplacement(_ request: CacheRequest, of stamp: Stamp, loadedBy loader: Request.Loader) {
+        let key = request.key
+        let reply = request.reply
+        guard cluster.clock.accepts(stamp) else {
+            reply.reject(.clockSkew)
+            return
+        }
+        statistics.counters.add(.served)
+
+        let intent = ReadIntent(requestedWith: loader, in: cache)
+        let respond: SingleFlight.Waiter = { [responder] result in
+            responder.respond(reply, with: result, miss: .undecodable)
+        }
+        request.callers.trackLoad(of: keyLoader, for: reply, completion: respond) { waiter in
+            keyLoader.joinReplacement(of: stamp, key, intent: intent, waiter: waiter)
+        }
+    }
+
+    /// Reloads a value that a build on the calling peer wants to renew. The response says only that the reload has ended.
+    func serveReload(_ request: CacheRequest, replacing stamp: Stamp, intent: ReadIntent) {
+        let reply = request.reply
+        let respond: SingleFlight.Waiter = { [responder] result in
+            switch result {
+            case .lease, .refused:
+                responder.respond(reply, with: result)
+            case .value, .absent, .tooLarge, .notServing, .failed:
+                reply.send(.absent())
+            }
+        }
+        request.callers.trackLoad(of: keyLoader, for: reply, completion: respond) { waiter in
+            keyLoader.joinReload(request.key, replacing: stamp, intent: intent, waiter: waiter)
+        }
+    }
+
+    /// Passes the result that a lease's holder reports to the load's waiters. If the load has failed, the holder may get a stale value.
+    func endLease(_ request: CacheRequest, number: UInt64, replacing known: Stamp, _ reported: Request.LeaseOutcome) {
+        let key = request.key
+        let reply = request.reply
+        let outcome = LoadLease.Outcome(reported, request.message)
+        guard let loads = request.callers.removeLease(number, of: cache.index, reply.connection) else {
+            reply.reject(.discarded)
+            return
+        }
+        if outcome.isAbandoned {
+            loads.abandon(number)
+            reply.send(.ok)
+            return
+        }
+
+        let isDelivered = loads.deliver(outcome, by: number) { [keyLoader] result in
+            if !result.hasFailed {
+                reply.send(.ok)
+            } else if let stale = keyLoader.staleValue(key, known: known) {
+                reply.send(.value(stale))
+            } else {
+                reply.send(.loadFailed())
+            }
+        }
+        if !isDelivered {
+            reply.reject(.discarded)
+        }
+    }
+}

@@ -1,0 +1,110 @@
+/// Serves writes and updates from other peers.
+extension OwnerServer {
+    func serveWrite(_ request: CacheRequest, start: Stamp, fence: Stamp, usesNear: Bool) {
+        writes.fence.raise(to: fence, cluster.clock)
+        let write = KeyOwner.Write(
+            content: Content(request.message.content),
+            deadlineMilliseconds: request.message.writeLimit,
+            start: start
+        )
+        serve(write, to: request.key, usesNear: usesNear, request.reply, request.callers)
+    }
+
+    func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
+        guard cluster.clock.accepts(stamp) else {
+            return request.reply.reject(.clockSkew)
+        }
+        let write = KeyOwner.Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp)
+        serve(write, to: request.key, request.reply, request.callers)
+    }
+
+    private func serve(_ write: KeyOwner.Write, to key: HashedKey, usesNear: Bool = false, _ reply: Reply, _ callers: RemoteCallers) {
+        let isRemovalOfOlder = write.olderThan != nil
+        @Sendable func respond(_ stored: KeyOwner.Stored) {
+            switch stored.status {
+            case .notOwner:
+                reply.send(cluster.notOwner)
+            case _ where isRemovalOfOlder:
+                reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
+            case .ok:
+                reply.send(.written(stored.stamp, nearNumber: usesNear ? sharing.share(key, stored.stamp, with: reply.connection.peer) : 0))
+            case .superseded:
+                reply.send(.superseded(stored.stamp))
+            case let status:
+                reply.reject(status)
+            }
+        }
+        if cache.ackedBy > 1, !isRemovalOfOlder {
+            callers.start(reply) {
+                do {
+                    respond(try await self.keyOwner.write(write, to: key))
+                } catch {
+                    reply.send(.timedOut())
+                }
+            }
+            return
+        }
+        let stored = keyOwner.writeNow(write, to: key)
+        guard let store = backingStore else {
+            return respond(stored)
+        }
+        store.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
+    }
+
+    func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
+        let key = request.key
+        let reply = request.reply
+        let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !keyOwner.updateQueue.isIdle)
+        let outcome = keyOwner.read(request.hash, cluster.routing) {
+            !needsUpdateLock && responder.respondWithStoredValue(to: request, else: .conflict) ? () : nil
+        }
+        switch outcome {
+        case .takingOver:
+            replicator.prioritize(key.slot)
+            fallthrough
+        case .refused:
+            return reply.send(cluster.notOwner)
+        case .found, .absent, .needsLoad:
+            statistics.counters.add(.served)
+        }
+        if case .found = outcome {
+            return
+        }
+        let deadline = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
+        request.callers.start(reply) { [self] in
+            let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
+            guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else {
+                return reply.send(cluster.notOwner)
+            }
+            // Release the update lock if the caller timed out while waiting for it.
+            if ClusterClock.monotonicNanoseconds > deadline {
+                keyOwner.updateQueue.release(key.bytes, versioned.updateLock)
+            }
+            reply.send(.versionedValue(versioned))
+        }
+    }
+
+    func serveCompareAndSet(
+        _ request: CacheRequest,
+        after versioned: VersionedValue,
+        preserving preserved: UpdateAction.PreservedAttributes
+    ) {
+        let key = request.key
+        let reply = request.reply
+        let callers = request.callers
+        let received = Content(request.message.content)
+        guard let content = keyOwner.inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp)
+        else {
+            keyOwner.updateQueue.release(key.bytes, versioned.updateLock)
+            return reply.reject(.conflict)
+        }
+        let write = KeyOwner.Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
+        guard keyOwner.isWaitingForRenewal(key, lockedBy: versioned.updateLock) else {
+            return serve(write, to: key, reply, callers)
+        }
+        callers.start(reply) { [self] in
+            await keyOwner.waitForRenewal(key, lockedBy: versioned.updateLock)
+            serve(write, to: key, reply, callers)
+        }
+    }
+}

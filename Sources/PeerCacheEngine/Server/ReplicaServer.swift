@@ -1,0 +1,69 @@
+/// Serves the requests that this peer receives as a replica of a key in a primary-backup cache.
+final class ReplicaServer: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let coherence: NearCoherence
+    private let observers: [any WriteObserver]
+    private let entries: CacheEntries
+    private let statistics: CacheStatistics
+    private let nearCache: NearEntries
+    private let primaryResolver: PrimaryBackupResolver
+    private let responder: CacheResponder
+
+    init(
+        cluster: Cluster,
+        cache: CacheDescriptor,
+        coherence: NearCoherence,
+        observers: [any WriteObserver],
+        entries: CacheEntries,
+        statistics: CacheStatistics,
+        nearCache: NearEntries,
+        primaryResolver: PrimaryBackupResolver,
+        responder: CacheResponder
+    ) {
+        self.cluster = cluster
+        self.cache = cache
+        self.coherence = coherence
+        self.observers = observers
+        self.entries = entries
+        self.statistics = statistics
+        self.nearCache = nearCache
+        self.primaryResolver = primaryResolver
+        self.responder = responder
+    }
+
+    /// Answers a caller that cannot reach the owner. This never loads the key. If this replica may have missed a write, it reports a miss.
+    func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
+        let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
+        guard primaryResolver.isLocalReplicaUsable(request.hash), isOwnerConnected else {
+            return request.reply.send(.absent())
+        }
+        statistics.counters.add(.served)
+        if !responder.respondWithStoredValue(to: request, orExpired: allowsExpired) {
+            responder.respondWithMiss(to: request)
+        }
+    }
+
+    /// Stores a write that the key's owner has stamped, or an entry that a repair has sent.
+    func applyAsReplica(_ request: CacheRequest, _ stamp: Stamp) {
+        guard cluster.clock.accepts(stamp) else {
+            cluster.counters.add(.clockSkew)
+            return request.reply.reject(.clockSkew)
+        }
+        let content = request.message.content
+        let result = entries.apply(content, to: request.view, stamp: stamp)
+        if case .value(_, _, .fill, _) = content {
+        } else {
+            for observer in observers {
+                observer.replicated(request.hash)
+            }
+        }
+        let outdated = nearCache.nearInvalidationStamp(request.hash, stamp)
+        nearCache.dropNear(request.view, below: outdated)
+        // This peer may own the key. An owner can receive a newer entry from a repair or from the previous owner.
+        if result == .stored || result == .discarded, cache.usesNear {
+            coherence.changed(request.hash, outdated)
+        }
+        request.reply.send(.applied(ResponseStatus(result)))
+    }
+}

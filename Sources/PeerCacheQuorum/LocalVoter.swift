@@ -1,0 +1,52 @@
+internal import PeerCacheEngine
+
+/// Casts this peer's votes for one strict cache, by reading and writing its local entries.
+struct LocalVoter: Sendable {
+    let cluster: Cluster
+    let cache: CacheDescriptor
+    let entries: CacheEntries
+    let nearCache: NearEntries
+    let votes: VoteTable
+
+    var quorumSizes: QuorumSizes { votes.quorumSizes }
+
+    /// Answers a quorum read that this peer started itself. Returns `nil` if this peer does not vote on the slot.
+    func vote(_ key: HashedKey, placement: UInt64, withValue: Bool) -> VoterState? {
+        guard votes.contains(key.slot, placement: placement) else { return nil }
+        let found = withValue ? entries.storedValue(key) : nil
+        let state = found.flatMap { VoterState(.value($0), cache) } ?? VoterState(key.withView(localState), found: nil)
+        return votes.contains(key.slot, placement: placement) ? state : nil
+    }
+
+    /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
+    func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
+        let wasVoting = votes.contains(key.slot, placement: placement)
+        let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }
+        return wasVoting && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
+    }
+
+    /// Returns the key's state in the local store, without its value.
+    func localState(_ key: KeyView) -> QuorumRead.Response {
+        guard let info = entries.store.entryInfoWithVersion(cache.id(key.hash), key.bytes.bytes) else {
+            return .init(latestKnownStamp: entries.latestKnownStamp(key), hasEntry: false)
+        }
+        return .init(
+            latestKnownStamp: info.stamp,
+            hasEntry: true,
+            isTombstone: info.isTombstone || cluster.hasExpired(info.withoutStaleWindow(cache.staleWindow).expiry),
+            version: info.sourceVersion
+        )
+    }
+
+    /// Applies a stamped write to the local store, and invalidates the near-cache entry.
+    func store(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
+        defer { nearCache.dropNear(key, below: nearCache.nearInvalidationStamp(key.hash, stamp)) }
+        return entries.apply(content, to: key, stamp: stamp)
+    }
+}
+
+extension LocalVoter {
+    init(of cache: UntypedCache, votes: VoteTable) {
+        self.init(cluster: cache.cluster, cache: cache.descriptor, entries: cache.entries, nearCache: cache.nearCache, votes: votes)
+    }
+}

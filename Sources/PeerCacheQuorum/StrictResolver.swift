@@ -1,0 +1,78 @@
+internal import PeerCacheEngine
+
+/// Resolves a miss in a strict cache, in which the key's owner stores a loaded value at a quorum of voters.
+final class StrictResolver: MissResolver {
+    private let cluster: Cluster
+    private let entries: CacheEntries
+    private let sourceLoader: SourceLoader
+    private let quorum: VoterQuorum
+
+    init(cluster: Cluster, entries: CacheEntries, sourceLoader: SourceLoader, quorum: VoterQuorum) {
+        self.cluster = cluster
+        self.entries = entries
+        self.sourceLoader = sourceLoader
+        self.quorum = quorum
+    }
+
+    /// Returns the local entry only if its stamp is `known`. That is the newest stamp that the voters reported to the reader.
+    func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
+        guard key.withView(entries.storedInfo)?.stamp == known, let fallback = entries.cachedResult(key) else { return nil }
+        if case .value(let found) = fallback, found.stamp != known {
+            return nil
+        }
+        return fallback
+    }
+
+    /// Always returns `false`, because a single voter may have missed a write.
+    func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
+        false
+    }
+
+    /// Loads a key on its owner. The owner first sends the lease's stamp to a quorum of voters. A write made during the load then gets a
+    /// higher stamp, and wins over the loaded value. The loaded value is stored only if the placement has not changed during the load.
+    func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
+        var stamp = lease.stamp
+        do {
+            for _ in 0..<5 {
+                // This read also moves the voters' clocks past the lease's stamp, because every frame carries this peer's clock.
+                guard let (outcome, placement) = try await quorum.read(key, responsesMin: quorum.sizes.leaseQuorum) else { break }
+                switch outcome {
+                case .hit(let found) where found.stamp > lease.replaced:
+                    return .value(found)
+                case .miss(let highest) where highest >= stamp:
+                    stamp = cluster.makeStamp(above: highest)
+                default:
+                    return await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
+                        newest(key, outcome)
+                    } fill: {
+                        await quorum.fill($0, to: key, stamp, placement: placement)
+                    } ?? .absent()
+                }
+            }
+            // There is no quorum, or the key is being written constantly. Do not store the loaded value, because it may already be stale.
+            return await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .notServing
+        } catch {
+            return .failed(error)
+        }
+    }
+
+    /// Returns the old value that a load will replace. After a miss, this is the expired local value, unless a voter has a newer stamp.
+    private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
+        switch outcome {
+        case .hit(let found):
+            found
+        case .miss(let known):
+            if case .value(let found) = cachedFallback(key, known: known) {
+                found
+            } else {
+                nil
+            }
+        default:
+            nil
+        }
+    }
+
+    func hasSlot(_ hash: UInt64) -> Bool {
+        entries.store.isStored(Slot(hash: hash))
+    }
+}

@@ -1,0 +1,144 @@
+internal import PeerCacheEngine
+
+/// Reads and writes a key of a strict cache at a quorum of its voters, and retries while the peers disagree on who the voters are.
+final class VoterQuorum: Sendable {
+    private let cluster: Cluster
+    private let cache: CacheDescriptor
+    private let localVoter: LocalVoter
+    private let statistics: CacheStatistics
+
+    init(cluster: Cluster, cache: CacheDescriptor, localVoter: LocalVoter, statistics: CacheStatistics) {
+        self.cluster = cluster
+        self.cache = cache
+        self.localVoter = localVoter
+        self.statistics = statistics
+    }
+
+    private static let minBackoff = Duration.milliseconds(5)
+
+    private static let maxBackoff = Duration.milliseconds(100)
+
+    var sizes: QuorumSizes { localVoter.quorumSizes }
+
+    func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
+        let voterIDs = routing.replicas(hash, copies: sizes.copies)
+        return voterIDs.contains(cluster.me) ? [cluster.me] + voterIDs.filter { $0 != cluster.me } : voterIDs
+    }
+
+    private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.defaultTimeout.nanoseconds }
+
+    /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
+    private func withQuorumRetries<R>(
+        on hash: UInt64,
+        deadline: Int64,
+        _ attempt: (Routing, [PeerID]) async throws -> R?
+    ) async throws -> R? {
+        var backoff = Self.minBackoff
+        while true {
+            let routing = cluster.routing
+            let voters = voters(of: hash, routing)
+            if cluster.isObserver {
+                await cluster.connectIfNeeded(voters)
+            }
+            if voters.count >= sizes.votersMin, let result = try await attempt(routing, voters) {
+                return result
+            }
+            guard ClusterClock.monotonicNanoseconds < deadline else { return nil }
+            // Back off to give the peers time to agree on the voters.
+            try await ClusterClock.sleep(for: backoff)
+            backoff = min(backoff * 2, Self.maxBackoff)
+        }
+    }
+
+    func noQuorum(to operation: String) -> EngineError {
+        EngineError(
+            .quorumUnavailable,
+            "Cache \"\(cache.name)\": too few of the key's \(sizes.copies) voters are reachable for a \(operation) quorum. Nothing was changed."
+        )
+    }
+
+    /// Reads a key, retrying until a quorum has responded.
+    /// - Parameter responsesMin: The number of voters that must respond before the read can report a miss.
+    /// - Returns: `nil` if no quorum was reached before the deadline.
+    func read(_ key: HashedKey, responsesMin: Int) async throws -> (outcome: QuorumCall.Outcome, placement: UInt64)? {
+        let deadline = quorumDeadline
+        return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
+            let machine = QuorumRead(sizes, voters: voters.count, responsesMin: responsesMin)
+            let outcome = await QuorumCall(localVoter, key, .read(machine), voters: voters, placement: routing.digest, deadline: deadline)
+                .run()
+            return switch outcome {
+            case .hit, .miss:
+                (outcome, routing.digest)
+            case .cancelled:
+                throw CancellationError()
+            case .noQuorum, .stored, .dropped:
+                nil
+            }
+        }
+    }
+
+    /// Stores a loaded value with the stamp of its lease. Returns `false` if the placement has changed or no quorum has stored it.
+    func fill(_ content: Content, to key: HashedKey, _ lease: Stamp, placement: UInt64) async -> Bool {
+        let routing = cluster.routing
+        let voters = voters(of: key.hash, routing)
+        guard routing.digest == placement else { return false }
+        let write = QuorumWrite(sizes, voters: voters.count, stamp: lease)
+        let outcome = await QuorumCall(
+            localVoter,
+            key,
+            .write(write, content),
+            voters: voters,
+            placement: placement,
+            deadline: quorumDeadline
+        ).run()
+        if case .stored = outcome {
+            return true
+        }
+        statistics.counters.add(.fillsForgotten)
+        return false
+    }
+
+    /// Writes to a quorum. A retry reuses the first attempt's stamp, because a new stamp could overwrite a write made between the attempts.
+    func write(_ content: Content, to key: HashedKey) async throws -> Stamp {
+        let deadline = quorumDeadline
+        var firstStamp: Stamp?
+        let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
+            let write = QuorumWrite(sizes, voters: voters.count, stamp: firstStamp)
+            let outcome = await QuorumCall(
+                localVoter,
+                key,
+                .write(write, content),
+                voters: voters,
+                placement: routing.digest,
+                deadline: deadline
+            ).run()
+            switch outcome {
+            case .stored(let stamp):
+                return stamp
+            case .dropped:
+                throw EngineError(
+                    .indeterminate,
+                    "Cache \"\(cache.name)\": fewer than \(sizes.ackedBy) voters stored the value (memory is full, the value expired, or "
+                        + "the cache is not registered there). Reads may return the new value, the previous one, or a miss."
+                )
+            case .noQuorum(let stamp):
+                firstStamp = stamp ?? firstStamp
+            case .cancelled:
+                throw CancellationError()
+            case .hit, .miss:
+                break
+            }
+            return nil
+        }
+        if let stored {
+            return stored
+        }
+        if firstStamp == nil {
+            throw noQuorum(to: "write")
+        }
+        throw EngineError(
+            .indeterminate,
+            "Fewer than \(sizes.ackedBy) voters acknowledged the write in time. It may take effect now, later or never."
+        )
+    }
+}
