@@ -197,8 +197,8 @@ package final class CacheEntries: Sendable {
         return cluster.millisecondsLeft(info.expiry)
     }
 
-    /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have shortened.
-    /// Otherwise, near-cache entries and derived values would outlive the entry.
+    /// Gives a value that was just stored the TTL of its entry, which ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)`` may have
+    /// shortened. Otherwise, near-cache entries and derived values would outlive the entry.
     package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
         guard cache.hasLaggingSource, loaded.isStored else { return }
         let info = key.withView(storedInfo)

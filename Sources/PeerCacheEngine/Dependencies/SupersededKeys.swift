@@ -1,7 +1,7 @@
 /// The keys of a dependent cache whose latest build succeeded but could not be stored, for example because an input is not cached.
 ///
-/// The owner serves the expired value of such a key only if the next build fails. If `softTimeout` applied, readers could receive that value
-/// until `staleFor` ends, while every newer value is discarded.
+/// The owner serves the expired value of such a key only if the next build fails. If `softTimeout` applied, readers could receive that
+/// value until `staleFor` ends, while every newer value is discarded.
 final class SupersededKeys: Sendable {
     /// A full set is emptied. A key that is still read is then added again by its next build.
     private static let countMax = 32_768

@@ -23,8 +23,8 @@ final class NearSharing: Sendable {
         return cache.isStrict || replicator.isServing(hash) ? number : 0
     }
 
-    /// Like ``CacheEntries/visitStored(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the invalidation sequence
-    /// number for the response, which is 0 if the value must not be near-cached.
+    /// Like ``CacheEntries/visitStored(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the
+    /// invalidation sequence number for the response, which is 0 if the value must not be near-cached.
     /// - Parameter reader: The peer to register for invalidations, or `nil` if it does not want a near-cache entry.
     func visitForReader(
         _ key: KeyView,

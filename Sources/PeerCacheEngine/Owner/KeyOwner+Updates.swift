@@ -1,7 +1,8 @@
 /// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
 extension KeyOwner {
     /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
-    /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is `nil`.
+    /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is
+    /// `nil`.
     package func readForUpdate(at key: HashedKey, updateLock: UInt64 = 0) async -> VersionedValue? {
         // Read the stamp before the value. If the stamp is unchanged when the update is written, no other write came in between.
         let latestStamp = entries.knownStamp(key)
@@ -22,7 +23,8 @@ extension KeyOwner {
         return nil
     }
 
-    /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp `seen`.
+    /// Copies the attributes in `preserved` from the stored entry into `content`. Returns `nil` if that entry no longer has the stamp
+    /// `seen`.
     package func inheritAttributes(
         _ content: Content,
         preserving preserved: UpdateAction.PreservedAttributes,
