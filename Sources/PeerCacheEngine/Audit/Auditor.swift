@@ -1,16 +1,3 @@
-/// How often a cache is audited. `CacheOptions.Audit` documents the fields.
-package struct AuditSchedule: Hashable, Sendable {
-    package var interval: Duration
-    package var keys: Int
-    package var grace: Duration
-
-    package init(interval: Duration, keys: Int, grace: Duration) {
-        self.interval = interval
-        self.keys = keys
-        self.grace = grace
-    }
-}
-
 /// Compares a sample of one cache's recently read entries with the data source, and removes the stale ones (`protocol.md, "Audits"`).
 ///
 /// An entry that differs from the source is only a *suspect* at first, because the application may be between its commit and its
