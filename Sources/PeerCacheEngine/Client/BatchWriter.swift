@@ -51,45 +51,15 @@ package final class BatchWriter: Sendable {
         package var byteCount: Int { key.bytes.count + (value?.readableBytes ?? 0) }
     }
 
-    /// - Parameters:
-    ///   - pairs: The pairs to write, which must be either all values or all removals.
-    ///   - jitter: The jitter by which each value's TTL is shortened.
-    ///   - start: The monotonic time at which the call began.
-    /// - Throws: The first error. Other pairs may have been written.
-    package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
-        let deadline = deadline(of: pairs, since: start)
-        let unwritten = await sendMany(pairs, ttl: ttl, jitter, until: deadline)
-        do {
-            _ = try await ConcurrentLoads(of: cache).run(count: unwritten.count) {
-                try await self.writeIndividually(pairs[unwritten[$0].index], ttl: ttl, jitter, until: deadline)
-            }
-        } catch {
-            throw unwritten.contains(where: \.mayBeWritten) ? KeyRouter.indeterminate(error) : error
-        }
-    }
+    /// The arguments of one call, which all of its requests share.
+    private struct BatchWrite: Sendable {
+        let pairs: [Pair]
+        let ttl: Duration?
+        let jitter: Jitter
+        /// In monotonic nanoseconds.
+        let deadline: Int64
 
-    /// Like `writeMany`, but a failure affects only its own pair.
-    /// - Returns: The error for each pair, or `nil` where the write succeeded.
-    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
-        let deadline = deadline(of: pairs, since: start)
-        let unwritten = await sendMany(pairs, ttl: ttl, .none, until: deadline)
-        return await withTaskGroup(of: (Int, (any Error)?).self) { group in
-            for entry in unwritten {
-                group.addTask {
-                    do {
-                        try await self.writeIndividually(pairs[entry.index], ttl: ttl, .none, until: deadline)
-                    } catch {
-                        return (entry.index, self.statistics.recordFailure(entry.mayBeWritten ? KeyRouter.indeterminate(error) : error))
-                    }
-                    return (entry.index, nil)
-                }
-            }
-            var errors = [(any Error)?](repeating: nil, count: pairs.count)
-            for await (index, error) in group {
-                errors[index] = error
-            }
-            return errors
-        }
+        var isRemoval: Bool { pairs[0].value == nil }
     }
 
     /// A pair that must be written individually.
@@ -103,172 +73,281 @@ package final class BatchWriter: Sendable {
         }
     }
 
-    private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
-        cluster.batchDeadline(keyCount: pairs.count, byteCount: pairs.reduce(0) { $0 + $1.byteCount }, since: start)
+    /// The indices of a call's pairs, grouped by the way in which they are written.
+    private struct Groups {
+        var local: [Int] = []
+        var remote: [(owner: PeerID, indices: [Int])] = []
+        /// The pairs that have no owner or are too large for a batch.
+        var unbatched: [UnwrittenPair] = []
     }
 
-    private func writeIndividually(_ pair: Pair, ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async throws {
-        let pairTTL = ttl.map { jitter.shorten($0, hash: pair.key.hash, clock: cluster.clock.reading()) }
-        try await Deadline.limit(to: deadline) {
+    /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
+    private static let maxUnacknowledgedBytes = 512 * 1024
+    /// A replica that takes longer than this to respond counts as slow.
+    private static let replicaTimeout = Duration.milliseconds(250)
+    /// A request holds fewer bytes of keys and values than this, so that it is not sent in chunks.
+    private static let requestBytesLimit = WireLimits.chunkBytes / 2
+    /// Pairs of this size or larger are written individually.
+    private static let pairBytesLimit = WireLimits.chunkBytes / 4
+
+    /// Writes all pairs.
+    /// - Parameters:
+    ///   - pairs: The pairs to write, which must be either all values or all removals.
+    ///   - jitter: The jitter by which each value's TTL is shortened.
+    ///   - start: The monotonic time at which the call began.
+    /// - Throws: The first error. Other pairs may have been written.
+    package func writeMany(_ pairs: [Pair], ttl: Duration?, jitter: Jitter = .none, since start: Int64) async throws {
+        let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: jitter, deadline: deadline(of: pairs, since: start))
+        let unwritten = await writeInBatches(write)
+        do {
+            _ = try await ConcurrentLoads(of: cache).run(count: unwritten.count) { position in
+                try await self.writeIndividually(unwritten[position].index, of: write)
+            }
+        } catch {
+            throw unwritten.contains(where: \.mayBeWritten) ? KeyRouter.indeterminate(error) : error
+        }
+    }
+
+    /// Like `writeMany`, but a failure affects only its own pair.
+    /// - Returns: The error for each pair, or `nil` where the write succeeded.
+    package func writeEach(_ pairs: [Pair], ttl: Duration?, since start: Int64) async -> [(any Error)?] {
+        let write = BatchWrite(pairs: pairs, ttl: ttl, jitter: .none, deadline: deadline(of: pairs, since: start))
+        let unwritten = await writeInBatches(write)
+        return await withTaskGroup(of: (Int, (any Error)?).self) { group in
+            for pair in unwritten {
+                group.addTask {
+                    do {
+                        try await self.writeIndividually(pair.index, of: write)
+                        return (pair.index, nil)
+                    } catch {
+                        let failure = pair.mayBeWritten ? KeyRouter.indeterminate(error) : error
+                        return (pair.index, self.statistics.recordFailure(failure))
+                    }
+                }
+            }
+            var errors = [(any Error)?](repeating: nil, count: pairs.count)
+            for await (index, error) in group {
+                errors[index] = error
+            }
+            return errors
+        }
+    }
+
+    private func deadline(of pairs: [Pair], since start: Int64) -> Int64 {
+        let byteCount = pairs.reduce(0) { $0 + $1.byteCount }
+        return cluster.batchDeadline(keyCount: pairs.count, byteCount: byteCount, since: start)
+    }
+
+    private func jitteredTTL(for key: HashedKey, of write: BatchWrite) -> Duration? {
+        guard let ttl = write.ttl else { return nil }
+        return write.jitter.shorten(ttl, hash: key.hash, clock: cluster.clock.reading())
+    }
+
+    private func writeIndividually(_ index: Int, of write: BatchWrite) async throws {
+        let pair = write.pairs[index]
+        let ttl = jitteredTTL(for: pair.key, of: write)
+        try await Deadline.limit(to: write.deadline) {
             if let value = pair.value {
-                _ = try await client.set(value, ttl: pairTTL, under: pair.key)
+                _ = try await client.set(value, ttl: ttl, under: pair.key)
             } else {
                 _ = try await client.remove(pair.key)
             }
         }
     }
 
-    private func sendMany(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
-        let canBatch =
-            !cache.isStrict && cache.options.ackedBy == 1 && !cache.hasBackingStore && !cache.types.isVersioned && pairs.count > 1
-        guard canBatch else {
-            return pairs.indices.map(UnwrittenPair.init)
+    // MARK: Batches
+
+    private var supportsBatches: Bool {
+        let waitsForReplicas = cache.isStrict || cache.options.ackedBy != 1
+        return !waitsForReplicas && !cache.hasBackingStore && !cache.types.isVersioned
+    }
+
+    /// Writes as many pairs as possible in batches, and returns the others.
+    private func writeInBatches(_ write: BatchWrite) async -> [UnwrittenPair] {
+        guard supportsBatches, write.pairs.count > 1 else {
+            return write.pairs.indices.map(UnwrittenPair.init)
         }
-        return await derivedValues.changing(.keys(pairs.map(\.key.hash)), until: deadline) {
-            await sendBatches(pairs, ttl: ttl, jitter, until: deadline)
+        return await derivedValues.changing(.keys(write.pairs.map(\.key.hash)), until: write.deadline) {
+            await writeAtOwners(write)
         }
     }
 
-    private func sendBatches(_ pairs: [Pair], ttl: Duration?, _ jitter: Jitter, until deadline: Int64) async -> [UnwrittenPair] {
+    private func writeAtOwners(_ write: BatchWrite) async -> [UnwrittenPair] {
+        let groups = groupByOwner(write.pairs)
+        let timeout = RequestTimeout(cluster.makeDeadline(at: write.deadline))
+        return await withTaskGroup(of: [UnwrittenPair].self) { group in
+            for (owner, indices) in groups.remote {
+                group.addTask { await self.send(indices, of: write, to: owner, timeout: timeout) }
+            }
+            var unwritten = groups.unbatched
+            unwritten += await storeLocally(groups.local, of: write)
+            for await unwrittenAtOwner in group {
+                unwritten += unwrittenAtOwner
+            }
+            return unwritten
+        }
+    }
+
+    private func groupByOwner(_ pairs: [Pair]) -> Groups {
         let routing = cluster.routing
-        var indicesByOwner: [(owner: PeerID, indices: [Int])] = []
-        var retries: [UnwrittenPair] = []
-        var own: [Int] = []
+        let bytesLimit = min(Self.pairBytesLimit, cluster.valueBytesMax)
+        var groups = Groups()
         for (index, pair) in pairs.enumerated() {
-            guard let owner = routing.owner(pair.key.hash), pair.byteCount < min(WireLimits.chunkBytes / 4, cluster.valueBytesMax) else {
-                retries.append(UnwrittenPair(index))
+            guard let owner = routing.owner(pair.key.hash), pair.byteCount < bytesLimit else {
+                groups.unbatched.append(UnwrittenPair(index))
                 continue
             }
             if owner == routing.me {
-                own.append(index)
-            } else if let position = indicesByOwner.firstIndex(where: { $0.owner == owner }) {
-                indicesByOwner[position].indices.append(index)
+                groups.local.append(index)
+            } else if let position = groups.remote.firstIndex(where: { $0.owner == owner }) {
+                groups.remote[position].indices.append(index)
             } else {
-                indicesByOwner.append((owner, [index]))
+                groups.remote.append((owner, [index]))
             }
         }
-        let callTimeout = RequestTimeout(cluster.makeDeadline(at: deadline))
-        return await withTaskGroup(of: [UnwrittenPair].self) { group in
-            for (owner, indices) in indicesByOwner {
-                group.addTask { await self.send(indices, of: pairs, to: owner, ttl: ttl, jitter, callTimeout) }
-            }
-            retries += await storeMany(own, of: pairs, ttl: ttl, jitter)
-            for await ownerRetries in group {
-                retries += ownerRetries
-            }
-            return retries
-        }
+        return groups
     }
 
-    /// The maximum bytes of keys and values in flight to replicas. A connection drops replicated writes if its queue grows too long.
-    private static let maxUnacknowledgedBytes = 512 * 1024
+    // MARK: Keys that this peer owns
 
     /// Writes keys that this peer owns. It sends many writes, and then waits for one response per replica instead of one per write.
-    private func storeMany(_ indices: [Int], of pairs: [Pair], ttl: Duration?, _ jitter: Jitter) async -> [UnwrittenPair] {
-        var replicaIDs: [PeerID] = []
-        var byteCount = 0
+    private func storeLocally(_ indices: [Int], of write: BatchWrite) async -> [UnwrittenPair] {
+        var replicas: [PeerID] = []
+        var unacknowledgedBytes = 0
         var unwritten: [UnwrittenPair] = []
         for (position, index) in indices.enumerated() {
-            if byteCount > Self.maxUnacknowledgedBytes {
+            if unacknowledgedBytes > Self.maxUnacknowledgedBytes {
                 // If a replica is slow, fall back on individual writes, which also wait for their replicas.
-                guard await waitForReplicas(replicaIDs), !Task.isCancelled else {
+                let haveCaughtUp = await waitForReplicas(replicas)
+                guard haveCaughtUp, !Task.isCancelled else {
                     return unwritten + indices[position...].map(UnwrittenPair.init)
                 }
-                replicaIDs = []
-                byteCount = 0
+                replicas = []
+                unacknowledgedBytes = 0
             }
-            let key = pairs[index].key
-            let sequenceNumber = pendingRemovals.sequenceNumber
-            byteCount += pairs[index].byteCount
-            let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: cluster.clock.reading()) }
-            let content = pairs[index].value.map { Content.value($0, ttl: pairTTL, isFill: false) } ?? .tombstone()
-            let stored = keyOwner.writeNow(KeyOwner.Write(content: content), to: key)
-            guard stored.status == .ok || stored.status == .superseded else {
+
+            let pair = write.pairs[index]
+            unacknowledgedBytes += pair.byteCount
+            let isStored = store(pair, of: write, addingReplicasTo: &replicas)
+            if !isStored {
                 unwritten.append(UnwrittenPair(index))
-                continue
             }
-            // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
-            if !stored.others.isEmpty {
-                writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
-            }
-            for replica in stored.others where !replicaIDs.contains(replica) {
-                replicaIDs.append(replica)
-            }
-            pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
-            statistics.counters.add(content.isRemoval ? .removes : .sets)
         }
-        _ = await waitForReplicas(replicaIDs)
+        _ = await waitForReplicas(replicas)
         return unwritten
     }
 
+    /// Stores one pair and sends it to its replicas without waiting. Returns `false` if the pair must be written individually.
+    private func store(_ pair: Pair, of write: BatchWrite, addingReplicasTo replicas: inout [PeerID]) -> Bool {
+        let sequenceNumber = pendingRemovals.sequenceNumber
+        let ttl = jitteredTTL(for: pair.key, of: write)
+        let content: Content
+        if let value = pair.value {
+            content = .value(value, ttl: ttl, isFill: false)
+        } else {
+            content = .tombstone()
+        }
+        let stored = keyOwner.writeNow(KeyOwner.Write(content: content), to: pair.key)
+        guard stored.status == .ok || stored.status == .superseded else { return false }
+
+        // Journal the write in case a replica has missed it. A network partition could keep this peer from repairing that replica.
+        if !stored.others.isEmpty {
+            writes.journal.record(pair.key, of: cache, stored.stamp, at: cluster.me)
+        }
+        for replica in stored.others where !replicas.contains(replica) {
+            replicas.append(replica)
+        }
+        pendingRemovals.discard(pair.key, of: cache, upTo: sequenceNumber)
+        statistics.counters.add(content.isRemoval ? .removes : .sets)
+        return true
+    }
+
     /// Waits until the replicas have received all earlier writes. Returns `false` if a replica is slow, but does not cancel the writes.
-    private func waitForReplicas(_ replicaIDs: [PeerID]) async -> Bool {
+    private func waitForReplicas(_ replicas: [PeerID]) async -> Bool {
         await withTaskGroup(of: Bool.self) { [cluster] group in
-            for replica in replicaIDs {
+            for replica in replicas {
                 group.addTask {
-                    await cluster.call(replica, Message(.readClock), timeout: RequestTimeout(.milliseconds(250))).status != nil
+                    let response = await cluster.call(replica, Message(.readClock), timeout: RequestTimeout(Self.replicaTimeout))
+                    return response.status != nil
                 }
             }
             return await group.reduce(true) { $0 && $1 }
         }
     }
 
+    // MARK: Keys that other peers own
+
     /// Writes keys that another peer owns. The requests are sent one at a time, so that they do not fill the connection's queue.
-    private func send(
-        _ indices: [Int],
-        of pairs: [Pair],
-        to owner: PeerID,
-        ttl: Duration?,
-        _ jitter: Jitter,
-        _ callTimeout: RequestTimeout
-    ) async -> [UnwrittenPair] {
-        let isRemoval = pairs[0].value == nil
-        var rest = indices[...]
-        var retries: [UnwrittenPair] = []
-        while !rest.isEmpty {
+    private func send(_ indices: [Int], of write: BatchWrite, to owner: PeerID, timeout: RequestTimeout) async -> [UnwrittenPair] {
+        var remaining = indices[...]
+        var unwritten: [UnwrittenPair] = []
+        while !remaining.isEmpty {
             if replicator.lease.isCutOff(from: owner) {
-                return retries + rest.map(UnwrittenPair.init)
+                return unwritten + remaining.map(UnwrittenPair.init)
             }
-            var bytes: [UInt8] = []
-            var count = 0
-            for index in rest.prefix(WireLimits.keysMax) {
-                let pair = pairs[index]
-                guard bytes.count + pair.byteCount < WireLimits.chunkBytes / 2 else { break }
-                pair.key.withView { key in
-                    (pair.value ?? ByteBuffer()).withUnsafeReadableBytes { WirePairs.append(key.bytes, $0, to: &bytes) }
-                }
-                nearCache.dropNear(pair.key, below: nil)
-                count += 1
-            }
+
+            let (body, count) = prepareRequest(from: remaining, of: write)
             let sequenceNumber = pendingRemovals.sequenceNumber
             let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
-                let request = Request.writeMany(start: start, fence: fence, ttl: ttl, jitter: jitter, isRemoval: isRemoval)
-                return await cluster.call(owner, cache.message(request, body: bytes), timeout: callTimeout)
+                let request = Request.writeMany(
+                    start: start,
+                    fence: fence,
+                    ttl: write.ttl,
+                    jitter: write.jitter,
+                    isRemoval: write.isRemoval
+                )
+                return await cluster.call(owner, cache.message(request, body: body), timeout: timeout)
             }
-            guard case .writtenMany(let skipped, let firstStamp) = response, skipped.readableBytes == count else {
-                var unwritten = rest.map(UnwrittenPair.init)
-                if case .unanswered(let failure) = response, [.closed, .timedOut].contains(failure) {
-                    for position in 0..<count {
-                        unwritten[position].mayBeWritten = true
-                    }
-                }
-                return retries + unwritten
+            guard case .writtenMany(let skipFlags, let firstStamp) = response, skipFlags.readableBytes == count else {
+                return unwritten + unwrittenPairs(remaining, sentCount: count, after: response)
             }
-            for (index, isSkipped) in zip(rest, skipped.readableBytesView) {
-                guard isSkipped == 0 else {
-                    retries.append(UnwrittenPair(index))
+
+            for (index, skipFlag) in zip(remaining, skipFlags.readableBytesView) {
+                guard skipFlag == 0 else {
+                    unwritten.append(UnwrittenPair(index))
                     continue
                 }
-                let key = pairs[index].key
+                let key = write.pairs[index].key
                 // The response contains only the stamp of the batch's first write. That stamp works for this key too, because it is newer
                 // than the key's old entry and no newer than the key's new entry.
                 primaryBackup.acknowledged(key, firstStamp, by: owner)
                 nearCache.dropNear(key, below: nil)
                 pendingRemovals.discard(key, of: cache, upTo: sequenceNumber)
-                statistics.counters.add(isRemoval ? .removes : .sets)
+                statistics.counters.add(write.isRemoval ? .removes : .sets)
             }
-            rest = rest.dropFirst(count)
+            remaining = remaining.dropFirst(count)
         }
-        return retries
+        return unwritten
+    }
+
+    /// Encodes as many pairs as fit in one request, and drops their near-cache entries.
+    private func prepareRequest(from indices: ArraySlice<Int>, of write: BatchWrite) -> (body: [UInt8], pairCount: Int) {
+        var body: [UInt8] = []
+        var pairCount = 0
+        for index in indices.prefix(WireLimits.keysMax) {
+            let pair = write.pairs[index]
+            guard body.count + pair.byteCount < Self.requestBytesLimit else { break }
+            let value = pair.value ?? ByteBuffer()
+            pair.key.withView { key in
+                value.withUnsafeReadableBytes { valueBytes in WirePairs.append(key.bytes, valueBytes, to: &body) }
+            }
+            nearCache.dropNear(pair.key, below: nil)
+            pairCount += 1
+        }
+        return (body, pairCount)
+    }
+
+    /// Returns the pairs that remain after a request has failed. The request contained the first `sentCount` of them.
+    private func unwrittenPairs(_ indices: ArraySlice<Int>, sentCount: Int, after response: Response) -> [UnwrittenPair] {
+        var unwritten = indices.map(UnwrittenPair.init)
+        switch response {
+        case .unanswered(.closed), .unanswered(.timedOut):
+            for position in 0..<sentCount {
+                unwritten[position].mayBeWritten = true
+            }
+        default:
+            break
+        }
+        return unwritten
     }
 }

@@ -13,7 +13,15 @@ extension CacheClient {
         for index in fenced {
             results[index] = .unresolved
         }
-        guard let recorder else { return results }
+        if let recorder {
+            recordInputs(&results, of: keys, in: recorder)
+            recorder.endRead()
+        }
+        return results
+    }
+
+    /// Records the results as inputs of the running load. A result that cannot be recorded becomes unresolved.
+    private func recordInputs(_ results: inout [BatchResult], of keys: KeyList, in recorder: InputRecorder) {
         for (index, result) in results.enumerated() {
             switch result {
             // Only an individual read tells an expired entry from a value that must not be stored.
@@ -31,8 +39,6 @@ extension CacheClient {
                 results[index] = .unresolved
             }
         }
-        recorder.endRead()
-        return results
     }
 
     /// Returns the deadline of a read that begins now, in monotonic nanoseconds, or `.max` if the cache has a loader.

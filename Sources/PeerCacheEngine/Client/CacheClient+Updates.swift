@@ -5,7 +5,7 @@ extension CacheClient {
         let startedAt = ClusterClock.monotonicNanoseconds
         defer { statistics.metrics.operations.record(.set, since: startedAt) }
         // An error from the application's closure is rethrown unchanged, and does not count as a cache failure.
-        var thrown: (any Error)?
+        var applicationError: (any Error)?
         do {
             var deadline = try await preconditions.prepare(key)
             let key = self.cache.key(key)
@@ -13,49 +13,65 @@ extension CacheClient {
                 deadline = min(deadline, cluster.makeDeadline().nanoseconds)
                 _ = try await Deadline.limit(to: deadline) { try await remove(key) }
             }
+
             let fence = fences.invalidationFence(for: key)
             var hasWritten = false
             var isAbsent = false
-            func decideChecked(_ found: FoundValue?) throws -> (UpdateAction, Result) {
-                let found = found.flatMap { fences.isInvalidated($0, of: key, by: fence) ? nil : $0 }
-                let (change, result): (UpdateAction, Result)
+            func decideChecked(_ stored: FoundValue?) throws -> (UpdateAction, Result) {
+                var found = stored
+                if let stored, fences.isInvalidated(stored, of: key, by: fence) {
+                    found = nil
+                }
+
+                let decision: (action: UpdateAction, result: Result)
                 do {
-                    (change, result) = try Deadline.withoutLimit { try decide(found) }
+                    decision = try Deadline.withoutLimit { try decide(found) }
                 } catch {
-                    thrown = error
+                    applicationError = error
                     throw error
                 }
-                if case .write = change {
+
+                if case .write = decision.action {
                     hasWritten = true
                 }
                 isAbsent = found == nil
                 inputs.activeRecorder?.record(key.hash, in: inputs, found)
-                switch change {
-                case .keep, .write(.absence, _):
-                    break
-                case .write(.value(let bytes, _, _, _), _):
-                    try preconditions.checkSize(bytes)
-                    statistics.counters.add(.sets)
-                case .write(.tombstone(let version), _):
-                    guard cache.types.isVersioned == (version != nil) else {
-                        throw EngineError(
-                            .invalidConfiguration,
-                            "Cache \"\(cache.name)\" uses source versions, so a removal needs one. Call remove(_:sourceVersion:)."
-                        )
-                    }
-                    statistics.counters.add(.removes)
-                }
-                return (change, result)
+                try validateAndCount(decision.action)
+                return decision
             }
+
             let result = try await Deadline.limit(to: deadline) {
-                try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) { try await consistency.update(key, decideChecked) }
+                // The change is an autoclosure, so it reads `hasWritten` after the update.
+                try await derivedValues.changing(hasWritten ? .keys([key.hash]) : nil) {
+                    try await consistency.update(key, decideChecked)
+                }
             }
             if isAbsent, !hasWritten, let recorder = inputs.activeRecorder {
                 await recorder.limitToCachedAbsence(of: key, in: inputs)
             }
             return result
         } catch {
-            throw thrown ?? statistics.recordFailure(error)
+            throw applicationError ?? statistics.recordFailure(error)
+        }
+    }
+
+    /// Throws if the cache does not allow the action, and otherwise counts it as a write or a removal.
+    private func validateAndCount(_ action: UpdateAction) throws {
+        switch action {
+        case .keep, .write(.absence, _):
+            break
+        case .write(.value(let bytes, _, _, _), _):
+            try preconditions.checkSize(bytes)
+            statistics.counters.add(.sets)
+        case .write(.tombstone(let version), _):
+            let hasVersion = version != nil
+            guard hasVersion == cache.types.isVersioned else {
+                throw EngineError(
+                    .invalidConfiguration,
+                    "Cache \"\(cache.name)\" uses source versions, so a removal needs one. Call remove(_:sourceVersion:)."
+                )
+            }
+            statistics.counters.add(.removes)
         }
     }
 }

@@ -1,5 +1,8 @@
 /// The checks that run before each of the application's operations on a cache.
 package final class CallPreconditions: Sendable {
+    /// The least time that a call gets after waiting for the start. A new peer needs a few round trips to take over the key's slot.
+    private static let nanosecondsAfterStartMin: Int64 = 100_000_000
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
 
@@ -21,8 +24,7 @@ package final class CallPreconditions: Sendable {
         }
         let deadline = cluster.makeDeadline().nanoseconds
         try await cluster.lifecycle.waitUntilStarted()
-        // Leave the call at least 100 ms, because a peer that has just started needs a few round trips to take over the key's slot.
-        return max(deadline, ClusterClock.monotonicNanoseconds + 100_000_000)
+        return max(deadline, ClusterClock.monotonicNanoseconds + Self.nanosecondsAfterStartMin)
     }
 
     @discardableResult

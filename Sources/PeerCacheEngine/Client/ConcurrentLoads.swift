@@ -3,6 +3,13 @@ package struct ConcurrentLoads: Sendable {
     /// The number of keys that the cache's loader takes in one call.
     private let batchSize: Int
 
+    /// How one operation ended.
+    private struct Completion<Output: Sendable>: Sendable {
+        let index: Int
+        let result: Result<Output, any Error>
+        let elapsedNanoseconds: Int64
+    }
+
     package init(of cache: CacheDescriptor) {
         batchSize = cache.loader?.batchSize ?? 1
     }
@@ -18,42 +25,55 @@ package struct ConcurrentLoads: Sendable {
         until deadline: Int64 = .max,
         _ operation: @escaping @Sendable (Int) async throws -> Output
     ) async throws -> [(Int, Output)] {
-        try await withThrowingTaskGroup(of: (Int, Result<Output, any Error>, elapsed: Int64).self) { group in
+        try await withThrowingTaskGroup(of: Completion<Output>.self) { group in
             var limiter = LoadLimiter(count: count, batch: batchSize)
             var results: [(Int, Output)] = []
-            var slowest: Int64 = 0
             results.reserveCapacity(count)
-            var refusal: (any Error)?
+            var slowestNanoseconds: Int64 = 0
+            var overloadError: (any Error)?
+
             while true {
-                while slowest == 0 || ClusterClock.monotonicNanoseconds &+ 2 * slowest < deadline, let index = limiter.start() {
-                    group.addTask {
-                        let startedAt = ClusterClock.monotonicNanoseconds
-                        let result: Result<Output, any Error>
-                        do {
-                            result = .success(try await operation(index))
-                        } catch {
-                            result = .failure(error)
-                        }
-                        return (index, result, ClusterClock.monotonicNanoseconds - startedAt)
-                    }
+                while Self.hasTime(until: deadline, slowestNanoseconds: slowestNanoseconds) {
+                    guard let index = limiter.start() else { break }
+                    group.addTask { await Self.measure(operation, at: index) }
                 }
-                guard let (index, result, elapsed) = try await group.next() else { break }
-                slowest = max(slowest, elapsed)
-                switch result {
-                case .success(let found):
-                    results.append((index, found))
+
+                guard let completion = try await group.next() else { break }
+                slowestNanoseconds = max(slowestNanoseconds, completion.elapsedNanoseconds)
+                switch completion.result {
+                case .success(let output):
+                    results.append((completion.index, output))
                     limiter.ended()
                 case .failure(let error as any CodedError) where error.kind == .overloaded:
-                    refusal = error
-                    limiter.ended(refused: index)
+                    overloadError = error
+                    limiter.ended(refused: completion.index)
                 case .failure(let error):
                     throw error
                 }
             }
-            if limiter.remainingCount > 0, let refusal {
-                throw refusal
+
+            if limiter.remainingCount > 0, let overloadError {
+                throw overloadError
             }
             return results
         }
+    }
+
+    /// Returns whether another operation may start. Until the first one has ended, there is no estimate, so any may start.
+    private static func hasTime(until deadline: Int64, slowestNanoseconds: Int64) -> Bool {
+        guard slowestNanoseconds != 0 else { return true }
+        let expectedEnd = ClusterClock.monotonicNanoseconds &+ (2 * slowestNanoseconds)
+        return expectedEnd < deadline
+    }
+
+    private static func measure<Output>(_ operation: @Sendable (Int) async throws -> Output, at index: Int) async -> Completion<Output> {
+        let startedAt = ClusterClock.monotonicNanoseconds
+        let result: Result<Output, any Error>
+        do {
+            result = .success(try await operation(index))
+        } catch {
+            result = .failure(error)
+        }
+        return Completion(index: index, result: result, elapsedNanoseconds: ClusterClock.monotonicNanoseconds - startedAt)
     }
 }

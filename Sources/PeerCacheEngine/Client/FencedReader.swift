@@ -41,11 +41,9 @@ package final class FencedReader: Sendable {
     package func readCachedUncounted(_ key: HashedKey) async throws -> FoundValue? {
         let isPending = pendingRemovals.covers(key, of: cache)
         let fence = fences.invalidationFence(for: key)
-        var found = isPending ? nil : try await consistency.readCached(key)
-        if let value = found, fences.isInvalidated(value, of: key, by: fence) {
-            found = nil
-        }
-        found?.isCacheable = false
+        guard !isPending, var found = try await consistency.readCached(key) else { return nil }
+        guard !fences.isInvalidated(found, of: key, by: fence) else { return nil }
+        found.isCacheable = false
         return found
     }
 
@@ -63,6 +61,8 @@ package final class FencedReader: Sendable {
                 _ = await leaseHolder.end(lease, of: key, .abandoned)
             }
         }
+
+        // The cluster's value has been invalidated, so bypass it.
         statistics.history.record(key.hash, .absent)
         return try await fallbackLoader.loadLocally(key, intent: intent)
     }

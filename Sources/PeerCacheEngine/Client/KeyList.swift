@@ -10,12 +10,16 @@ package struct KeyList: Sendable {
     private var table: [Int]
     private let secret: HashSecret
 
+    /// The typical size of an encoded key, which is used only to reserve memory.
+    private static let estimatedKeyBytes = 32
+    private static let tableSizeMin = 16
+
     package init(count: Int, _ secret: HashSecret) {
         self.secret = secret
-        bytes.reserveCapacity(count * 32)
+        bytes.reserveCapacity(count * Self.estimatedKeyBytes)
         hashes.reserveCapacity(count)
         endOffsets.reserveCapacity(count)
-        var capacity = 16
+        var capacity = Self.tableSizeMin
         while capacity < 2 * count {
             capacity *= 2
         }
@@ -25,7 +29,11 @@ package struct KeyList: Sendable {
     @usableFromInline
     package var count: Int { endOffsets.count }
 
-    package subscript(_ index: Int) -> Range<Int> { wireRange(index).lowerBound + WireKeys.lengthBytes..<endOffsets[index] }
+    /// The key's range in `bytes`, without its length prefix.
+    package subscript(_ index: Int) -> Range<Int> {
+        let start = wireRange(index).lowerBound + WireKeys.lengthBytes
+        return start..<endOffsets[index]
+    }
 
     package func key(_ index: Int) -> HashedKey {
         HashedKey(bytes: Array(bytes[self[index]]), hash: hashes[index])
@@ -33,7 +41,8 @@ package struct KeyList: Sendable {
 
     /// Returns the key's range in `bytes`, including its length prefix.
     func wireRange(_ index: Int) -> Range<Int> {
-        (index == 0 ? 0 : endOffsets[index - 1])..<endOffsets[index]
+        let start = index == 0 ? 0 : endOffsets[index - 1]
+        return start..<endOffsets[index]
     }
 
     /// Appends a key unless the list already contains it.
@@ -50,21 +59,26 @@ package struct KeyList: Sendable {
         hashes.append(hash)
         endOffsets.append(bytes.count)
         table[position] = count
-        guard 2 * count > table.count else {
-            return count - 1
-        }
-        table = Array(repeating: 0, count: 2 * table.count)
-        for (index, hash) in hashes.enumerated() {
-            table[self.probe(hash) { _ in false }] = index + 1
+        if 2 * count > table.count {
+            growTable()
         }
         return count - 1
     }
 
+    private mutating func growTable() {
+        table = Array(repeating: 0, count: 2 * table.count)
+        for (index, hash) in hashes.enumerated() {
+            let emptyPosition = probe(hash) { _ in false }
+            table[emptyPosition] = index + 1
+        }
+    }
+
     /// Returns the table position of the key for which `isKey` is true, or the empty position at which probing stopped.
     private func probe(_ hash: UInt64, isKey: (Int) -> Bool) -> Int {
-        var position = Int(truncatingIfNeeded: hash) & (table.count - 1)
+        let mask = table.count - 1
+        var position = Int(truncatingIfNeeded: hash) & mask
         while table[position] != 0, !isKey(table[position] - 1) {
-            position = (position + 1) & (table.count - 1)
+            position = (position + 1) & mask
         }
         return position
     }

@@ -1,6 +1,13 @@
 /// Lists a cache's keys page by page. Every member lists its own keys in bucket order, but the members may stop at different buckets. A
 /// page ends at the earliest stopping point, because the merged list is incomplete after that point.
 package final class KeyLister: Sendable {
+    /// How long to wait before listing a page again. An unresponsive member will soon be declared dead, and news of a new member will
+    /// soon reach the others.
+    private static let retryIntervalNanoseconds: Int64 = 20_000_000
+    /// A pass can miss a key whose slot is being transferred, but two passes are enough. The old replica keeps a slot until the transfer is
+    /// complete, so if the first pass misses a key, the second pass finds it on the new replica.
+    private static let passesOverMovingSlots = 2
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
@@ -47,83 +54,94 @@ package final class KeyLister: Sendable {
                     "Cache \"\(cache.name)\": a member is not responding, or the member lists have not converged yet."
                 )
             }
-            // Wait briefly. An unresponsive member will soon be declared dead, and news of a new member will soon reach the others.
-            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 20_000_000)
+            let retryAt = ClusterClock.monotonicNanoseconds &+ Self.retryIntervalNanoseconds
+            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: retryAt)
         }
     }
 
     /// Lists one page under the given routing, or returns `nil` if too few members responded.
     private func page(from cursor: Int, _ routing: Routing, _ deadline: Deadline) async throws -> (keys: [[UInt8]], next: Int?)? {
-        // In strict caches no single peer knows all keys of a slot.
-        let first = WireListing(next: cursor, slots: cache.quorumSizes == nil ? SlotSet() : SlotSet(Slot.all))
-        guard
-            let listings = try await queryMembers(
-                first,
-                routing,
-                deadline,
-                maxUnresponsive: cache.quorumSizes.map { $0.copies - $0.readFrom } ?? 0
-            )
-        else { return nil }
-        var page = Page(cursor)
-        for listing in listings {
-            page.add(listing, cache.secret)
+        var slots = SlotSet()
+        var maxUnresponsive = 0
+        if let sizes = cache.quorumSizes {
+            // In strict caches no single peer knows all keys of a slot.
+            slots = SlotSet(Slot.all)
+            maxUnresponsive = sizes.copies - sizes.readFrom
         }
-        let incomplete = page.incompleteSlots
-        if !incomplete.isEmpty {
-            // Some slots are being transferred, so one pass could miss a moving key. Two passes are enough. The old replica keeps a slot
-            // until the transfer is complete, so if the first pass misses a key, the second pass finds it on the new replica.
-            for _ in 0..<2 {
-                let query = WireListing(next: cursor, slots: incomplete)
-                guard let nextPass = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
-                for listing in nextPass {
-                    page.add(listing, cache.secret, counts: false)
+        let query = WireListing(next: cursor, slots: slots)
+        guard let listings = try await queryMembers(query, routing, deadline, maxUnresponsive: maxUnresponsive) else { return nil }
+        var page = Page(firstBucket: cursor, secret: cache.secret)
+        for listing in listings {
+            page.add(listing, votes: 1)
+        }
+
+        if !page.incompleteSlots.isEmpty {
+            let query = WireListing(next: cursor, slots: page.incompleteSlots)
+            for _ in 0..<Self.passesOverMovingSlots {
+                guard let listings = try await queryMembers(query, routing, deadline, maxUnresponsive: 0) else { return nil }
+                for listing in listings {
+                    page.add(listing, votes: 0)
                 }
             }
         }
-        let next = page.next
-        let end = next < BucketIndex.count ? next : nil
+
+        let keys = try await existingKeys(in: page)
+        let isLastPage = page.next >= BucketIndex.count
+        return (keys, isLastPage ? nil : page.next)
+    }
+
+    /// Returns the listed keys before the page's end, except those that a quorum has removed.
+    private func existingKeys(in page: Page) async throws -> [[UInt8]] {
         var keys: [[UInt8]] = []
         var unverified: [HashedKey] = []
-        for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < next {
+        for (key, tally) in page.keys where BucketIndex(hash: tally.hash).index < page.next {
             // If only a few voters listed the key, they may all have missed its removal. A quorum read checks that the key still exists.
-            if let sizes = cache.quorumSizes, tally.count <= sizes.copies - sizes.ackedBy {
+            if let sizes = cache.quorumSizes, tally.votes <= sizes.copies - sizes.ackedBy {
                 unverified.append(HashedKey(bytes: key, hash: tally.hash))
             } else {
                 keys.append(key)
             }
         }
-        if !unverified.isEmpty {
-            let candidates = unverified
-            let results = try await ConcurrentLoads(of: cache).run(count: candidates.count) {
-                try await self.consistency.readCached(candidates[$0]) != nil
-            }
-            for (position, isCached) in results where isCached {
-                keys.append(candidates[position].bytes)
-            }
+        guard !unverified.isEmpty else { return keys }
+
+        let results = try await ConcurrentLoads(of: cache).run(count: unverified.count) { [unverified] position in
+            try await self.consistency.readCached(unverified[position]) != nil
         }
-        return (keys, end)
+        for (position, isCached) in results where isCached {
+            keys.append(unverified[position].bytes)
+        }
+        return keys
     }
 
     /// Merges the listings that the members return.
     private struct Page {
-        private let first: Int
-        private(set) var next = BucketIndex.count
-        private(set) var incompleteSlots = SlotSet()
-        /// The listed keys, each with the number of members that listed it.
-        private(set) var keys: [[UInt8]: (hash: UInt64, count: Int)] = [:]
-
-        init(_ first: Int) {
-            self.first = first
+        struct Tally {
+            let hash: UInt64
+            /// The number of members that listed the key in the first pass.
+            var votes = 0
         }
 
-        mutating func add(_ listing: WireListing, _ secret: HashSecret, counts: Bool = true) {
+        private let firstBucket: Int
+        private let secret: HashSecret
+        private(set) var next = BucketIndex.count
+        private(set) var incompleteSlots = SlotSet()
+        private(set) var keys: [[UInt8]: Tally] = [:]
+
+        init(firstBucket: Int, secret: HashSecret) {
+            self.firstBucket = firstBucket
+            self.secret = secret
+        }
+
+        /// - Parameter votes: What each listed key adds to its tally. It is zero for a repeated pass, so that no member counts twice.
+        mutating func add(_ listing: WireListing, votes: Int) {
             // Advance by at least one bucket, so that a member that makes no progress cannot cause an endless loop.
-            next = min(next, max(first + 1, listing.next))
+            let listingEnd = max(firstBucket + 1, listing.next)
+            next = min(next, listingEnd)
             incompleteSlots.formUnion(listing.slots)
-            listing.keys.withUnsafeBytes { bytes in
+            listing.keys.withUnsafeBytes { [secret] bytes in
                 guard let listed = WireKeys(bytes, countMax: .max) else { return }
                 for key in listed {
-                    keys[Array(key), default: (secret.hash(key), 0)].count += counts ? 1 : 0
+                    keys[Array(key), default: Tally(hash: secret.hash(key))].votes += votes
                 }
             }
         }
@@ -136,40 +154,35 @@ package final class KeyLister: Sendable {
         _ routing: Routing,
         _ deadline: Deadline,
         maxUnresponsive: Int
-    ) async throws
-        -> [WireListing]?
-    {
-        let value = query.bytes
+    ) async throws -> [WireListing]? {
+        let body = query.bytes
         return try await withThrowingTaskGroup(of: WireListing?.self) { group in
             for member in routing.reachableMembers {
-                group.addTask { try await self.queryMembers(member, value, routing.digest, deadline) }
+                group.addTask { try await self.requestListing(from: member, query: body, placement: routing.digest, until: deadline) }
             }
-            var listings: [WireListing] = []
-            var unresponsiveCount = 0
+            var responses: [WireListing?] = []
             if !cluster.isObserver {
-                if let own = listing(query, placement: routing.digest) {
-                    listings.append(own)
-                } else {
-                    unresponsiveCount += 1
-                }
+                responses.append(listing(query, placement: routing.digest))
             }
-            for try await result in group {
-                if let result {
-                    listings.append(result)
-                } else {
-                    unresponsiveCount += 1
-                }
+            for try await response in group {
+                responses.append(response)
             }
-            return unresponsiveCount > maxUnresponsive || listings.isEmpty ? nil : listings
+
+            let listings = responses.compactMap { $0 }
+            let unresponsiveCount = responses.count - listings.count
+            guard !listings.isEmpty, unresponsiveCount <= maxUnresponsive else { return nil }
+            return listings
         }
     }
 
-    private func queryMembers(_ member: PeerID, _ value: [UInt8], _ placement: UInt64, _ deadline: Deadline) async throws -> WireListing? {
-        let response = await cluster.call(
-            member,
-            cache.message(.listKeys(placement: placement), body: value),
-            timeout: RequestTimeout(deadline)
-        )
+    private func requestListing(
+        from member: PeerID,
+        query: [UInt8],
+        placement: UInt64,
+        until deadline: Deadline
+    ) async throws -> WireListing? {
+        let message = cache.message(.listKeys(placement: placement), body: query)
+        let response = await cluster.call(member, message, timeout: RequestTimeout(deadline))
         switch response {
         case .body(let body):
             return body.withUnsafeReadableBytes { try? WireListing($0) }
@@ -189,7 +202,10 @@ package final class KeyLister: Sendable {
         let copies = cache.quorumSizes?.copies ?? 1
         let incomplete = Slot.all.filter { slot in
             guard routing.isReplica(slot, copies: copies) else { return false }
-            return votes.map { !$0.contains(slot, placement: placement) } ?? (replicator.availability(of: slot) != .owner)
+            if let votes {
+                return !votes.contains(slot, placement: placement)
+            }
+            return replicator.availability(of: slot) != .owner
         }
         let listing = store.keys(
             of: cache.index,

@@ -45,12 +45,12 @@ package struct KeyRouter {
                     throw operation.isAmbiguous ? Self.indeterminate(error) : error
                 }
             case .wait(let other, let nanoseconds):
-                event = .waited(
-                    wasSignalled: await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds))
-                )
+                let wasSignalled = await cluster.waitForConnection(to: other, orChangeOf: digest, within: .nanoseconds(nanoseconds))
+                event = .waited(wasSignalled: wasSignalled)
                 try Task.checkCancellation()
             case .fail:
-                let error: any Error = owner == nil ? noOwnerError : lastError ?? noOwnerError
+                let ownerError = owner == nil ? nil : lastError
+                let error = ownerError ?? noOwnerError
                 throw operation.isAmbiguous ? Self.indeterminate(error) : error
             }
             now = ClusterClock.monotonicNanoseconds

@@ -1,5 +1,8 @@
 /// The caller's side of a ``LoadLease``. It reports the outcome of a load that ran in this process to the key's owner.
 package final class LeaseHolder: Sendable {
+    /// The longest description of a loader's error that is sent. It allows for four bytes of UTF-8 per character.
+    private static let errorCharactersMax = WireLimits.messageBytesMax / 4
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let pendingRemovals: PendingRemovals
@@ -43,95 +46,121 @@ package final class LeaseHolder: Sendable {
             let found = try await fallbackLoader.loadShared(key, by: loader, loadKey, replacing: lease.old) { result in
                 loaderResult.withLock { $0 = result }
             }
-            _ = await end(lease, of: key, loaderResult.withLock { $0 }.map { .loaded($0) } ?? .abandoned)
+            if let result = loaderResult.withLock({ $0 }) {
+                _ = await end(lease, of: key, .loaded(result))
+            } else {
+                _ = await end(lease, of: key, .abandoned)
+            }
             return found
         } catch {
             // If the loader did not run to completion, report the lease as abandoned, so that the next caller loads the key.
-            let end: LoadLease.Outcome = keyLoader.loads.isShuttingDown ? .abandoned : LoadLease.Outcome(error)
-            guard let fallback = await self.end(lease, of: key, end), fallback.stamp != undecodable else { throw error }
+            let outcome: LoadLease.Outcome = keyLoader.loads.isShuttingDown ? .abandoned : LoadLease.Outcome(error)
+            let fallback = await end(lease, of: key, outcome)
+            guard let fallback, fallback.stamp != undecodable else { throw error }
             return fallback
         }
     }
 
     /// Reports the outcome of a lease to the key's owner, and waits until the value is stored.
     /// - Returns: A cached value to serve instead if the load failed, or `nil` if there is none.
-    package func end(_ lease: LoadLease, of key: HashedKey, _ end: LoadLease.Outcome) async -> FoundValue? {
+    package func end(_ lease: LoadLease, of key: HashedKey, _ outcome: LoadLease.Outcome) async -> FoundValue? {
         let fence = fences.invalidationFence(for: key)
-        guard var found = await report(end, of: lease, key), !fences.isInvalidated(found, of: key, by: fence) else { return nil }
+        guard var found = await report(outcome, of: lease, key) else { return nil }
+        guard !fences.isInvalidated(found, of: key, by: fence) else { return nil }
         found.isCacheable = false  // The owner has not registered this peer for invalidations.
         return found
     }
 
-    private func report(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
-        let known = lease.old?.stamp ?? .zero
+    private func report(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
         switch lease.grantor {
         case .ungranted:
-            return end.isFailure && !pendingRemovals.covers(key, of: cache) ? await consistency.expired(key) : nil
+            guard outcome.isFailure, !pendingRemovals.covers(key, of: cache) else { return nil }
+            return await consistency.expired(key)
         case .local:
-            if end.isAbandoned {
-                keyLoader.loads.abandon(lease.number)
-                return nil
-            }
-            return await withCheckedContinuation { continuation in
-                let isDelivered = keyLoader.loads.deliver(end, by: lease.number) {
-                    continuation.resume(returning: $0.hasFailed ? self.keyLoader.staleValue(key, known: known) : nil)
-                }
-                if !isDelivered {
-                    continuation.resume(returning: end.isFailure ? keyLoader.staleValue(key, known: known) : nil)
-                }
-            }
+            return await reportLocally(outcome, of: lease, key)
         case .remote(let owner):
-            let end = end.limited(to: cluster.valueBytesMax)
-            func post(_ end: LoadLease.Outcome) -> Bool {
-                cluster.post(endLeaseMessage(end, of: lease, key), to: owner)
-            }
-            // A cancelled task cannot wait for a response, so send the lease's outcome as a one-way message.
-            if Task.isCancelled {
-                if !post(end) {
-                    _ = post(.abandoned)
-                }
-                return nil
-            }
-            // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
-            // because the owner ignores a second outcome for the same lease.
-            switch await cluster.call(owner, endLeaseMessage(end, of: lease, key), timeout: cluster.defaultTimeout) {
-            case .value(let stale, _, _) where end.isFailure:
-                return stale
-            case .rejected(.valueTooLarge):
-                _ = post(.tooLarge)
-            case .rejected(.overloaded):
-                _ = post(.abandoned)
-            case .unanswered:
-                _ = post(.abandoned)
-                if end.isFailure {
-                    return await consistency.expired(key)
-                }
-            default:
-                break
-            }
-            return nil
+            return await send(outcome.limited(to: cluster.valueBytesMax), of: lease, key, to: owner)
         }
     }
 
-    private func endLeaseMessage(_ end: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) -> Message {
-        var content = Content.tombstone()
-        let outcome: Request.LeaseOutcome
-        switch end {
-        case .loaded(let result):
-            outcome = result.isStored ? .loaded : .unstored
-            if let value = result.value {
-                content = .value(value.bytes, ttl: entries.ttl(result.ttl, key.hash), isFill: true, tags: result.tags)
-            } else if case let ttl = result.ttl ?? cache.options.absentFor, ttl > .zero {
-                content = .absence(ttl: ttl)
-            }
-        case .failed(let error):
-            outcome = .failed
-            content = .value(ByteBuffer(string: String("\(error)".prefix(WireLimits.messageBytesMax / 4))), ttl: nil, isFill: false)
-        case .tooLarge:
-            outcome = .tooLarge
-        case .abandoned:
-            outcome = .abandoned
+    private func reportLocally(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) async -> FoundValue? {
+        if outcome.isAbandoned {
+            keyLoader.loads.abandon(lease.number)
+            return nil
         }
-        return cache.message(.endLease(lease.number, replacing: lease.old?.stamp ?? .zero, outcome), key: key.bytes, content: content)
+        let known = lease.old?.stamp ?? .zero
+        return await withCheckedContinuation { continuation in
+            let isDelivered = keyLoader.loads.deliver(outcome, by: lease.number) { result in
+                let stale = result.hasFailed ? self.keyLoader.staleValue(key, known: known) : nil
+                continuation.resume(returning: stale)
+            }
+            if !isDelivered {
+                let stale = outcome.isFailure ? keyLoader.staleValue(key, known: known) : nil
+                continuation.resume(returning: stale)
+            }
+        }
+    }
+
+    private func send(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey, to owner: PeerID) async -> FoundValue? {
+        @discardableResult
+        func post(_ outcome: LoadLease.Outcome) -> Bool {
+            cluster.post(endLeaseMessage(outcome, of: lease, key), to: owner)
+        }
+
+        // A cancelled task cannot wait for a response, so send the lease's outcome as a one-way message.
+        if Task.isCancelled {
+            let isPosted = post(outcome)
+            if !isPosted {
+                post(.abandoned)
+            }
+            return nil
+        }
+
+        // If the owner may not have received the outcome, also abandon the lease, so that other readers stop waiting. This is safe
+        // because the owner ignores a second outcome for the same lease.
+        switch await cluster.call(owner, endLeaseMessage(outcome, of: lease, key), timeout: cluster.defaultTimeout) {
+        case .value(let stale, _, _) where outcome.isFailure:
+            return stale
+        case .rejected(.valueTooLarge):
+            post(.tooLarge)
+        case .rejected(.overloaded):
+            post(.abandoned)
+        case .unanswered:
+            post(.abandoned)
+            if outcome.isFailure {
+                return await consistency.expired(key)
+            }
+        default:
+            break
+        }
+        return nil
+    }
+
+    private func endLeaseMessage(_ outcome: LoadLease.Outcome, of lease: LoadLease, _ key: HashedKey) -> Message {
+        var content = Content.tombstone()
+        let wireOutcome: Request.LeaseOutcome
+        switch outcome {
+        case .loaded(let result):
+            wireOutcome = result.isStored ? .loaded : .unstored
+            content = loadedContent(result, of: key)
+        case .failed(let error):
+            wireOutcome = .failed
+            let description = String("\(error)".prefix(Self.errorCharactersMax))
+            content = .value(ByteBuffer(string: description), ttl: nil, isFill: false)
+        case .tooLarge:
+            wireOutcome = .tooLarge
+        case .abandoned:
+            wireOutcome = .abandoned
+        }
+        let request = Request.endLease(lease.number, replacing: lease.old?.stamp ?? .zero, wireOutcome)
+        return cache.message(request, key: key.bytes, content: content)
+    }
+
+    private func loadedContent(_ result: ErasedLoader.Result, of key: HashedKey) -> Content {
+        if let value = result.value {
+            return .value(value.bytes, ttl: entries.ttl(result.ttl, key.hash), isFill: true, tags: result.tags)
+        }
+        let absenceTTL = result.ttl ?? cache.options.absentFor
+        return absenceTTL > .zero ? .absence(ttl: absenceTTL) : .tombstone()
     }
 }

@@ -70,8 +70,8 @@ struct NestedBatchRead: Sendable {
             try await fencedReader.sharedOutcome(key, intent: intent)
         } against: {
             try await readPrivately(key, intent: intent)
-        } discard: {
-            if case .lease(let lease) = $0 {
+        } discard: { lateOutcome in
+            if case .lease(let lease) = lateOutcome {
                 _ = await leaseHolder.end(lease, of: key, .abandoned)
             }
         }
@@ -90,7 +90,8 @@ struct NestedBatchRead: Sendable {
         let remoteKeys = select(remote, of: keys)
         async let remoteResults = readRemote(remoteKeys, reader: reader)
         var results = [BatchResult](repeating: .unresolved, count: keys.count)
-        for (index, result) in zip(own, try await consistency.readMany(select(own, of: keys), reader: reader)) {
+        let ownResults = try await consistency.readMany(select(own, of: keys), reader: reader)
+        for (index, result) in zip(own, ownResults) {
             results[index] = result
         }
         for (index, result) in zip(remote, try await remoteResults) {
@@ -123,10 +124,12 @@ struct NestedBatchRead: Sendable {
         }
     }
 
+    /// Returns how long the ordinary read of these keys may take before a private load starts.
     private func delay(for hashes: [UInt64]) -> Duration {
         let routing = cluster.routing
         let longest = cache.options.loadTimeout / 2
-        return isRecursive && !hashes.allSatisfy(routing.isOwned) ? min(Self.remoteDelay, longest) : longest
+        guard isRecursive, !hashes.allSatisfy(routing.isOwned) else { return longest }
+        return min(Self.remoteDelay, longest)
     }
 
     /// Returns the cached value or calls the loader. Never waits for a load that was started by another read.

@@ -1,168 +1,186 @@
 /// Batch reads. Keys that this peer owns are read from the local store, and the rest are requested from their owners.
 extension PrimaryBackupCache {
-    /// The maximum total size of the keys in one request. The request must fit in a frame.
-    private static let batchBytesMax = 128 * 1024
+    /// The state of one call of `readMany`.
+    private struct BatchRead {
+        let keys: KeyList
+        /// The keys' near-cache tokens from before the read, or `nil` if the near cache is off.
+        let tokens: [NearStore.Token?]?
+        /// The result for each key.
+        var results: [BatchResult]
+        /// The keys to request from each remote owner.
+        var requests: [OwnerRequests] = []
 
-    /// The keys to request from one owner. The requests are sent one after another, because a single request can already make the owner
-    /// load ``LoadLimiter/maxConcurrency`` keys at once.
-    private struct OwnerRequests: Sendable {
-        let owner: PeerID
-        /// The indices of the keys in the caller's list.
-        var indices: [Int] = []
-        private var sentCount = 0
-
-        init(owner: PeerID) {
-            self.owner = owner
+        init(keys: KeyList, tokens: [NearStore.Token?]?) {
+            self.keys = keys
+            self.tokens = tokens
+            results = Array(repeating: .unresolved, count: keys.count)
         }
 
-        mutating func next(_ keys: KeyList) -> Batch? {
-            guard sentCount < indices.count else { return nil }
-            var batch = Batch()
-            var end = sentCount
-            let last = min(indices.count, sentCount + WireLimits.keysMax)
-            batch.keys.reserveCapacity(min(keys.bytes.count * (last - end) / keys.count, PrimaryBackupCache.batchBytesMax))
-            keys.bytes.withUnsafeBytes { bytes in
-                while end < last, batch.keys.count + keys.wireRange(indices[end]).count <= PrimaryBackupCache.batchBytesMax {
-                    batch.keys.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[keys.wireRange(indices[end])]))
-                    end += 1
-                }
+        mutating func nextBatch(ofRequest requestIndex: Int) -> OwnerRequests.Batch? {
+            requests[requestIndex].nextBatch(from: keys)
+        }
+
+        mutating func resolve(_ miss: LocalMiss, with found: FoundValue?) {
+            if let found {
+                results[miss.index] = .cacheable(BatchValue(found, miss.key, tokens?[miss.index]))
+            } else {
+                results[miss.index] = .absent
             }
-            batch.indices = indices[sentCount..<end]
-            sentCount = end
-            return batch
         }
-    }
-
-    /// The keys of one request.
-    private struct Batch: Sendable {
-        var indices: ArraySlice<Int> = []
-        var keys: [UInt8] = []
     }
 
     /// A key that this peer owns but could not read from its store.
-    private struct Missing: Sendable {
+    private struct LocalMiss: Sendable {
         let index: Int
         let key: HashedKey
     }
 
+    /// The result of one child task of a batch read.
     private enum PartialResult: Sendable {
         /// - Parameter requestIndex: The index of the ``OwnerRequests`` that the batch belongs to.
-        case response(Response, Batch, requestIndex: Int)
-        case own([(Int, FoundValue?)])
+        case response(Response, OwnerRequests.Batch, requestIndex: Int)
+        /// The values of the local misses, each with its position in the list of misses.
+        case localValues([(Int, FoundValue?)])
+    }
+
+    /// Counts the items in an owner's response.
+    private struct ResponseTally {
+        var hits = 0
+        var misses = 0
+        /// Whether the owner left a key unloaded that this peer's loader can load.
+        var hasUnloadedKey = false
     }
 
     package func readMany(_ keys: KeyList, reader: any KeyReader) async throws -> [BatchResult] {
-        var results = [BatchResult](repeating: .unresolved, count: keys.count)
         let tokens = cache.usesNear ? keys.hashes.map(nearCache.nearToken) : nil
-        var requests: [OwnerRequests] = []
-        let missing = partitionByOwner(keys, tokens, &requests, &results)
-        if requests.count == 1, missing.isEmpty {
-            while let batch = requests[0].next(keys) {
-                applyResponse(try await send(batch, of: requests[0].owner), batch, &requests[0], keys, tokens, &results)
-            }
-        } else if !requests.isEmpty || !missing.isEmpty {
-            try await withThrowingTaskGroup(of: PartialResult.self) { group in
-                func sendNext(_ requestIndex: Int, _ group: inout ThrowingTaskGroup<PartialResult, any Error>) {
-                    guard let batch = requests[requestIndex].next(keys) else { return }
-                    let owner = requests[requestIndex].owner
-                    group.addTask { .response(try await self.send(batch, of: owner), batch, requestIndex: requestIndex) }
-                }
-                for requestIndex in requests.indices {
-                    sendNext(requestIndex, &group)
-                }
-                if !missing.isEmpty {
-                    group.addTask { [cache] in
-                        .own(
-                            try await ConcurrentLoads(of: cache).run(count: missing.count) {
-                                try await reader.read(missing[$0].key, replacing: nil)
-                            }
-                        )
-                    }
-                }
-                while let part = try await group.next() {
-                    switch part {
-                    case .response(let response, let batch, let requestIndex):
-                        applyResponse(response, batch, &requests[requestIndex], keys, tokens, &results)
-                        sendNext(requestIndex, &group)
-                    case .own(let found):
-                        for (position, found) in found {
-                            let own = missing[position]
-                            results[own.index] = found.map { .cacheable(BatchValue($0, own.key, tokens?[own.index])) } ?? .absent
-                        }
-                    }
-                }
-            }
+        var read = BatchRead(keys: keys, tokens: tokens)
+        let routing = cluster.routing
+        let ownedIndices = groupByOwner(&read, routing)
+        let misses = readFromStore(ownedIndices, into: &read, routing)
+
+        if read.requests.count == 1, misses.isEmpty {
+            try await readFromOnlyOwner(into: &read)
+        } else if !read.requests.isEmpty || !misses.isEmpty {
+            try await readConcurrently(into: &read, misses: misses, reader: reader)
         }
-        statistics.hotKeys.read(keys, results, cache.index)
-        return results
+        statistics.hotKeys.read(keys, read.results, cache.index)
+        return read.results
     }
 
-    /// Groups the keys by owner, and reads those that this peer owns from the local store.
-    /// - Parameters:
-    ///   - tokens: The keys' near-cache tokens from before the read, or `nil` if the near cache is off.
-    ///   - requests: Receives the keys to request from each remote owner.
-    /// - Returns: The locally owned keys that missed.
-    private func partitionByOwner(
-        _ keys: KeyList,
-        _ tokens: [NearStore.Token?]?,
-        _ requests: inout [OwnerRequests],
-        _ results: inout [BatchResult]
-    ) -> [Missing] {
-        var own: [Int] = []
-        let routing = cluster.routing
+    /// Adds each key that another peer owns to that peer's requests, and returns the indices of the keys to read locally.
+    private func groupByOwner(_ read: inout BatchRead, _ routing: Routing) -> [Int] {
+        let keys = read.keys
         let placement = routing.placement
-        let me = routing.myIndex
-        // Maps an owner's index in the placement to its index in `requests`.
-        var positions = [Int?](repeating: nil, count: placement.members.count)
+        let myIndex = routing.myIndex
+        var ownedIndices: [Int] = []
+        // Maps an owner's index in the placement to its index in `read.requests`.
+        var requestIndices = [Int?](repeating: nil, count: placement.members.count)
+
         for index in 0..<keys.count {
             guard keys[index].count <= WireLimits.keyBytesMax else { continue }  // The individual read will throw for this key.
-            guard let owner = placement.ownerIndex(hash: keys.hashes[index]), owner != me else {
-                own.append(index)
+            guard let owner = placement.ownerIndex(hash: keys.hashes[index]), owner != myIndex else {
+                ownedIndices.append(index)
                 continue
             }
-            let position = positions[owner] ?? requests.count
-            if position == requests.count {
-                requests.append(OwnerRequests(owner: placement.members[owner].id))
-                requests[position].indices.reserveCapacity(2 * keys.count / positions.count)
-                positions[owner] = position
+            let requestIndex = requestIndices[owner] ?? read.requests.count
+            if requestIndex == read.requests.count {
+                // Reserve twice the average share, because keys are not spread evenly.
+                let capacity = 2 * keys.count / requestIndices.count
+                read.requests.append(OwnerRequests(owner: placement.members[owner].id))
+                read.requests[requestIndex].indices.reserveCapacity(capacity)
+                requestIndices[owner] = requestIndex
             }
-            requests[position].indices.append(index)
+            read.requests[requestIndex].indices.append(index)
         }
-        return own.isEmpty ? [] : readOwnedKeys(own, keys, tokens, routing, &results)
+        return ownedIndices
     }
 
-    private func readOwnedKeys(
-        _ own: [Int],
-        _ keys: KeyList,
-        _ tokens: [NearStore.Token?]?,
-        _ routing: Routing,
-        _ results: inout [BatchResult]
-    ) -> [Missing] {
-        var missing: [Missing] = []
-        let hashes = own.map { keys.hashes[$0] }
-        for (offset, index) in own.enumerated() {
-            if offset % ByteStore.prefetchBatchSize == 0 {
+    /// Reads keys that this peer owns from the local store, and returns those that missed.
+    private func readFromStore(_ indices: [Int], into read: inout BatchRead, _ routing: Routing) -> [LocalMiss] {
+        guard !indices.isEmpty else { return [] }
+        let keys = read.keys
+        let hashes = indices.map { keys.hashes[$0] }
+        var misses: [LocalMiss] = []
+
+        for (offset, index) in indices.enumerated() {
+            if offset.isMultiple(of: ByteStore.prefetchBatchSize) {
                 store.prefetch(hashes[offset...].prefix(ByteStore.prefetchBatchSize))
             }
             let key = keys.key(index)
-            if case .found(let found) = keyOwner.read(key.hash, routing, lookUp: { keyOwner.storedValue(key) }) {
-                results[index] = tokens.map { .cacheable(BatchValue(found, key, $0[index])) } ?? .bytes(found.bytes)
+            guard case .found(let found) = keyOwner.read(key.hash, routing, lookUp: { keyOwner.storedValue(key) }) else {
+                misses.append(LocalMiss(index: index, key: key))
+                continue
+            }
+            if let tokens = read.tokens {
+                read.results[index] = .cacheable(BatchValue(found, key, tokens[index]))
             } else {
-                missing.append(Missing(index: index, key: key))
+                read.results[index] = .bytes(found.bytes)
             }
         }
-        statistics.counters.add(.ownHits, UInt64(own.count - missing.count))
-        return missing
+        statistics.counters.add(.ownHits, UInt64(indices.count - misses.count))
+        return misses
+    }
+
+    /// Requests the remaining keys if they all have the same owner. This avoids the cost of a task group.
+    private func readFromOnlyOwner(into read: inout BatchRead) async throws {
+        let owner = read.requests[0].owner
+        while let batch = read.nextBatch(ofRequest: 0) {
+            let response = try await send(batch, to: owner)
+            apply(response, to: batch, ofRequest: 0, in: &read)
+        }
+    }
+
+    /// Keeps one request to each owner in flight, and meanwhile reads the local misses individually.
+    private func readConcurrently(into read: inout BatchRead, misses: [LocalMiss], reader: any KeyReader) async throws {
+        try await withThrowingTaskGroup(of: PartialResult.self) { group in
+            for requestIndex in read.requests.indices {
+                sendNextBatch(ofRequest: requestIndex, of: &read, in: &group)
+            }
+            if !misses.isEmpty {
+                group.addTask { .localValues(try await self.readIndividually(misses, reader: reader)) }
+            }
+
+            while let partialResult = try await group.next() {
+                switch partialResult {
+                case .response(let response, let batch, let requestIndex):
+                    apply(response, to: batch, ofRequest: requestIndex, in: &read)
+                    sendNextBatch(ofRequest: requestIndex, of: &read, in: &group)
+                case .localValues(let values):
+                    for (position, found) in values {
+                        read.resolve(misses[position], with: found)
+                    }
+                }
+            }
+        }
+    }
+
+    private func readIndividually(_ misses: [LocalMiss], reader: any KeyReader) async throws -> [(Int, FoundValue?)] {
+        try await ConcurrentLoads(of: cache).run(count: misses.count) { position in
+            try await reader.read(misses[position].key, replacing: nil)
+        }
+    }
+
+    private func sendNextBatch(
+        ofRequest requestIndex: Int,
+        of read: inout BatchRead,
+        in group: inout ThrowingTaskGroup<PartialResult, any Error>
+    ) {
+        guard let batch = read.nextBatch(ofRequest: requestIndex) else { return }
+        let owner = read.requests[requestIndex].owner
+        group.addTask {
+            let response = try await self.send(batch, to: owner)
+            return .response(response, batch, requestIndex: requestIndex)
+        }
     }
 
     /// Sends one request. If the response has no values, the batch's keys stay unresolved and are later read one by one.
     /// - Throws: An error if the owner's loader failed, either peer is overloaded, or the task was cancelled.
-    private func send(_ batch: Batch, of owner: PeerID) async throws -> Response {
+    private func send(_ batch: OwnerRequests.Batch, to owner: PeerID) async throws -> Response {
         var callTimeout = cache.remoteLoadTimeout
         if cache.loader == nil {
             callTimeout.silenceDeadline = cluster.makeDeadline().nanoseconds
         }
-        let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.keys)
+        let message = cache.message(.getMany(usesNear: cache.usesNear), body: batch.body)
         let response = await cluster.call(owner, message, timeout: callTimeout, failsIfUnresponsive: true)
         switch response {
         case .loadFailed, .timedOut, .rejected(.overloaded), .unanswered(.cancelled), .unanswered(.overloaded):
@@ -172,61 +190,65 @@ extension PrimaryBackupCache {
         }
     }
 
-    private func applyResponse(
-        _ response: Response,
-        _ batch: Batch,
-        _ requests: inout OwnerRequests,
-        _ keys: KeyList,
-        _ tokens: [NearStore.Token?]?,
-        _ results: inout [BatchResult]
-    ) {
+    /// Records the results in a response, and queues the keys that should be requested again.
+    private func apply(_ response: Response, to batch: OwnerRequests.Batch, ofRequest requestIndex: Int, in read: inout BatchRead) {
         guard case .values(let body, let nearNumber) = response else { return }
-        let isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: requests.owner)
+        let owner = read.requests[requestIndex].owner
+        let isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
 
-        var hits = 0
-        var misses = 0
-        var isUnloaded = false
+        let tally = decodeItems(body, of: batch, isCacheable: isCacheable, into: &read)
+        statistics.counters.add(.peerHits, UInt64(tally.hits))
+        statistics.counters.add(.missedUntold, UInt64(tally.misses))
+
+        // The owner ran out of time or space for the remaining keys. If many remain, send another batch. Otherwise, read them one by one.
+        let resolvedCount = tally.hits + tally.misses
+        let remainingCount = batch.indices.count - resolvedCount
+        guard remainingCount > LoadLimiter.maxConcurrency, resolvedCount > 0, !tally.hasUnloadedKey else { return }
+        for index in batch.indices {
+            if case .unresolved = read.results[index] {
+                read.requests[requestIndex].indices.append(index)
+            }
+        }
+    }
+
+    private func decodeItems(
+        _ body: ByteBuffer,
+        of batch: OwnerRequests.Batch,
+        isCacheable: Bool,
+        into read: inout BatchRead
+    ) -> ResponseTally {
+        var tally = ResponseTally()
         body.withUnsafeReadableBytes { bytes in
             for item in WireItems(bytes) where item.index < batch.indices.count {
                 let index = batch.indices[batch.indices.startIndex + item.index]
                 guard let range = item.value else {
                     if item.isUnloaded, cache.loader != nil {
-                        isUnloaded = true
-                        continue
+                        tally.hasUnloadedKey = true
+                    } else {
+                        tally.misses += 1
+                        read.results[index] = .absent
                     }
-                    misses += 1
-                    results[index] = .absent
                     continue
                 }
+
                 guard let value = body.getSlice(at: body.readerIndex + range.lowerBound, length: range.count) else { continue }
-                hits += 1
+                tally.hits += 1
                 guard isCacheable, let metadata = item.metadata else {
-                    results[index] = .bytes(value)
+                    read.results[index] = .bytes(value)
                     continue
                 }
+
                 // Copy the value, so that its near-cache entry does not retain the whole response buffer.
-                let ownedBytes = ByteBuffer(bytes: value.readableBytesView)
                 let found = FoundValue(
-                    bytes: ownedBytes,
+                    bytes: ByteBuffer(bytes: value.readableBytesView),
                     stamp: metadata.stamp,
                     ttlMilliseconds: metadata.ttlMilliseconds,
                     source: .peer,
                     tags: metadata.tags
                 )
-                results[index] = .cacheable(BatchValue(found, keys.key(index), tokens?[index]))
+                read.results[index] = .cacheable(BatchValue(found, read.keys.key(index), read.tokens?[index]))
             }
         }
-        statistics.counters.add(.peerHits, UInt64(hits))
-        statistics.counters.add(.missedUntold, UInt64(misses))
-        // The owner ran out of time or space for the remaining keys. If many remain, send another batch. Otherwise, read them one by one.
-        let remaining = batch.indices.count - hits - misses
-        guard remaining > LoadLimiter.maxConcurrency, hits + misses > 0, !isUnloaded else { return }
-        requests.indices += batch.indices.filter {
-            if case .unresolved = results[$0] {
-                true
-            } else {
-                false
-            }
-        }
+        return tally
     }
 }

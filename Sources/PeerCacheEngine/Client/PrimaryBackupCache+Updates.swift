@@ -11,10 +11,12 @@ extension PrimaryBackupCache {
             guard case .send(let owner) = step else {
                 return .failed(.refused(hasSamePlacement: true), notServingError)
             }
-            let attempt =
-                owner == routing.me
-                ? try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)
-                : try await change(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, decide)
+            let attempt: KeyRouter.Attempt<Result>
+            if owner == routing.me {
+                attempt = try await updateAsOwner(key, deadline, wantsUpdateLock: wantsLock, decide)
+            } else {
+                attempt = try await update(key, at: owner, routing, deadline, wantsUpdateLock: wantsLock, decide)
+            }
             if case .failed(.conflict, _) = attempt {
                 wantsLock = true
             }
@@ -55,7 +57,7 @@ extension PrimaryBackupCache {
         }
     }
 
-    private func change<Result>(
+    private func update<Result>(
         _ key: HashedKey,
         at owner: PeerID,
         _ routing: Routing,
@@ -75,17 +77,19 @@ extension PrimaryBackupCache {
         case let response:
             return try unanswered(response, by: owner, mayHaveWritten: false)
         }
-        var isWritten = false
-        defer {
-            if !isWritten {
-                releaseUpdateLock(versioned, of: key, to: owner)
-            }
+
+        let decision: (action: UpdateAction, result: Result)
+        do {
+            decision = try decide(versioned.found)
+        } catch {
+            releaseUpdateLock(versioned, of: key, to: owner)
+            throw error
         }
-        let (change, result) = try decide(versioned.found)
-        guard case .write(let content, let preserved) = change else {
-            return .done(result)
+        guard case .write(let content, let preserved) = decision.action else {
+            releaseUpdateLock(versioned, of: key, to: owner)
+            return .done(decision.result)
         }
-        isWritten = true
+
         let request = Request.compareAndSet(
             start: cluster.now,
             expected: versioned.latestKnownStamp,
@@ -106,7 +110,7 @@ extension PrimaryBackupCache {
         case let response:
             return try unanswered(response, by: owner, mayHaveWritten: true)
         }
-        return .done(result)
+        return .done(decision.result)
     }
 
     /// Releases the update lock at the owner without writing, so that other callers need not wait for it to expire.

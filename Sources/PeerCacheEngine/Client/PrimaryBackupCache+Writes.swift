@@ -21,7 +21,8 @@ extension PrimaryBackupCache {
             if stored.step == .refuse {
                 return notServing()
             }
-            return .done(WriteReceipt(stamp: stored.stamp, isCacheable: stored.status == .ok && replicator.isServing(key.hash)))
+            let isCacheable = stored.status == .ok && replicator.isServing(key.hash)
+            return .done(WriteReceipt(stamp: stored.stamp, isCacheable: isCacheable))
         }
     }
 
@@ -37,7 +38,12 @@ extension PrimaryBackupCache {
             return notServing()
         }
         let response = await writes.fence.attempt(at: cluster.clock) { start, fence in
-            let request = written.map { Request.removeOlder(than: $0) } ?? .write(start: start, fence: fence, usesNear: cache.usesNear)
+            let request: Request
+            if let written {
+                request = .removeOlder(than: written)
+            } else {
+                request = .write(start: start, fence: fence, usesNear: cache.usesNear)
+            }
             return await cluster.call(owner, cache.message(request, key: key.bytes, content: content), timeout: RequestTimeout(deadline))
         }
         switch response {
@@ -45,7 +51,8 @@ extension PrimaryBackupCache {
             if written == nil {
                 acknowledged(key, stamp, by: owner)
             }
-            return .done(WriteReceipt(stamp: stamp, isCacheable: cache.usesNear && coherence.mayCache(nearNumber, from: owner)))
+            let isCacheable = cache.usesNear && coherence.mayCache(nearNumber, from: owner)
+            return .done(WriteReceipt(stamp: stamp, isCacheable: isCacheable))
         case .superseded(let stamp):
             nearCache.dropNear(key, below: stamp)
             return .done(WriteReceipt(stamp: stamp, isCacheable: false))
@@ -86,12 +93,11 @@ extension PrimaryBackupCache {
     package func unanswered<Result>(_ response: Response, by owner: PeerID, mayHaveWritten: Bool) throws -> KeyRouter.Attempt<Result> {
         let reason = try unansweredReason(response, of: owner)
         let mayHaveWritten = mayHaveWritten && reason != .unreachable
-        let failure: PeerCallError? =
-            if case .unanswered(let failure) = response {
-                failure
-            } else {
-                nil
-            }
+        var failure: PeerCallError?
+        if case .unanswered(let callError) = response {
+            failure = callError
+        }
+
         guard !cluster.tasks.isStopped else {
             guard mayHaveWritten else {
                 throw EngineError(.shuttingDown, "The peer has stopped.")
@@ -125,7 +131,10 @@ extension PrimaryBackupCache {
         guard replicator.lease.hasLapsed else {
             return .failed(.refused(hasSamePlacement: true), replicator.lease.allowsWrites ? notServingError : error)
         }
-        return .failed(canLoad || !cluster.lifecycle.hasJoined ? .notAuthoritative : .refused(hasSamePlacement: true), error)
+        if canLoad || !cluster.lifecycle.hasJoined {
+            return .failed(.notAuthoritative, error)
+        }
+        return .failed(.refused(hasSamePlacement: true), error)
     }
 
     package var notServingError: EngineError {

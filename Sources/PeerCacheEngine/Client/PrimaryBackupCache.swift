@@ -52,7 +52,8 @@ package final class PrimaryBackupCache: Consistency {
 
     /// Reads a key at its owner. If the owner is unresponsive, this falls back on the other replicas and then on the local loader.
     package func read(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
-        let kind = CallerOperation.Kind.read(loads: intent.canLoad(in: cache), waitsForOwner: !intent.callerCanLoad && requiresResponse)
+        let waitsForOwner = !intent.callerCanLoad && requiresResponse
+        let kind = CallerOperation.Kind.read(loads: intent.canLoad(in: cache), waitsForOwner: waitsForOwner)
         return try await router.run(kind, key.hash) { step, routing, deadline -> KeyRouter.Attempt<ReadOutcome> in
             switch step {
             case .send(let owner) where owner == routing.me:
@@ -104,7 +105,7 @@ package final class PrimaryBackupCache: Consistency {
             if let found {
                 return .done(.found(found))
             }
-            fallthrough
+            return notServing(canLoad: intent.canLoad(in: cache))
         case .refused:
             return notServing(canLoad: intent.canLoad(in: cache))
         case .needsLoad:
@@ -114,7 +115,10 @@ package final class PrimaryBackupCache: Consistency {
         if case .tooLarge = load {
             return .done(try await fallbackLoader.loadLocally(key, intent: intent))
         }
-        return try inputs.readOutcome(of: load).map { .done($0) } ?? notServing(canLoad: intent.canLoad(in: cache))
+        guard let outcome = try inputs.readOutcome(of: load) else {
+            return notServing(canLoad: intent.canLoad(in: cache))
+        }
+        return .done(outcome)
     }
 
     private func read(
@@ -156,10 +160,8 @@ package final class PrimaryBackupCache: Consistency {
 
     /// Reads a key without loading it. This sends a `readForUpdate` request, which never triggers a load in any version of PeerCache.
     package func readCached(_ key: HashedKey) async throws -> FoundValue? {
-        try await router.run(.read(loads: false, waitsForOwner: requiresResponse), key.hash) {
-            step,
-            routing,
-            deadline -> KeyRouter.Attempt<FoundValue?> in
+        let kind = CallerOperation.Kind.read(loads: false, waitsForOwner: requiresResponse)
+        return try await router.run(kind, key.hash) { step, routing, deadline -> KeyRouter.Attempt<FoundValue?> in
             switch step {
             case .send(let owner) where owner == routing.me:
                 guard let versioned = await keyOwner.readForUpdate(at: key) else { return notServing() }
@@ -219,9 +221,9 @@ package final class PrimaryBackupCache: Consistency {
     }
 
     package func expired(_ key: HashedKey) async -> FoundValue? {
-        guard cache.staleWindow > 0,
-            let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
-        else { return nil }
+        guard cache.staleWindow > 0 else { return nil }
+        let found = try? await readFromReplicas(key, cluster.routing, orExpired: true, deadline: cluster.makeDeadline())
+        guard let found else { return nil }
         if found.ttlMilliseconds == 0 {
             statistics.counters.add(.expiredHits)
         }
@@ -249,21 +251,19 @@ package final class PrimaryBackupCache: Consistency {
         let owner = unresponsive ?? routing.owner(key.hash)
         // A replica may have missed an invalidation whose derived values are already removed, so only the owner can provide an input.
         let isInput = inputs.activeRecorder != nil
-        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive && (!isInput || replica == owner) {
+
+        for replica in routing.replicas(key.hash, copies: cache.copies) where replica != unresponsive {
+            if isInput, replica != owner {
+                continue
+            }
             var found: FoundValue?
             if replica == routing.me {
-                // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
-                let isCurrent = owner.map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
-                if primaryResolver.isLocalReplicaUsable(key.hash), isCurrent {
-                    found = entries.storedValue(key, orExpired: orExpired)
+                found = localReplicaValue(key, owner: owner, orExpired: orExpired)
+            } else {
+                let response = await cluster.call(replica, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
+                if case .value(let value, _, _) = response {
+                    found = value
                 }
-            } else if case .value(let value, _, _) = await cluster.call(
-                replica,
-                message,
-                timeout: RequestTimeout(deadline),
-                failsIfUnresponsive: true
-            ) {
-                found = value
             }
             if var found {
                 found.source = .fallback  // This also applies to a value from the local store.
@@ -273,5 +273,15 @@ package final class PrimaryBackupCache: Consistency {
             try Task.checkCancellation()
         }
         return nil
+    }
+
+    private func localReplicaValue(_ key: HashedKey, owner: PeerID?, orExpired: Bool) -> FoundValue? {
+        // A peer that has not been connected to the owner recently may have missed removals, so it must not use its local entry.
+        var isCurrent = true
+        if let owner, owner != cluster.me {
+            isCurrent = cluster.isRecentlyConnected(owner)
+        }
+        guard primaryResolver.isLocalReplicaUsable(key.hash), isCurrent else { return nil }
+        return entries.storedValue(key, orExpired: orExpired)
     }
 }

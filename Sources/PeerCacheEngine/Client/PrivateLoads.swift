@@ -14,9 +14,9 @@ package final class PrivateLoads: Sendable {
     }
 
     func remember(_ outcome: ReadOutcome, of key: [UInt8]) {
-        outcomes.withLock {
-            if $0.count < Self.countMax {
-                $0[key] = outcome
+        outcomes.withLock { outcomes in
+            if outcomes.count < Self.countMax {
+                outcomes[key] = outcome
             }
         }
     }

@@ -9,15 +9,20 @@ package final class WriteJournal: Sendable {
         /// The owner that was polled last. The next round starts after it, so that no owner is starved.
         var lastPolled: PeerID?
 
-        mutating func begin(at owner: PeerID) -> Bool {
-            guard polling.count < WriteJournal.maxConcurrentPolls, polling.insert(owner).inserted else { return false }
+        /// Returns `false` if the owner is already being polled, or if too many polls are running.
+        mutating func beginPoll(of owner: PeerID) -> Bool {
+            guard polling.count < WriteJournal.maxConcurrentPolls, !polling.contains(owner) else { return false }
+            polling.insert(owner)
             lastPolled = owner
             return true
         }
     }
 
-    private let state: Lock<State>
     private static let maxConcurrentPolls = 8
+    /// The journal's memory limit, unless the peer is configured with a lower one.
+    private static let defaultBytesMax = 4 * 1024 * 1024
+
+    private let state: Lock<State>
     private let cluster: Cluster
     private let lease: LeaseKeeper
     private let replication: ReplicationTracker
@@ -28,7 +33,7 @@ package final class WriteJournal: Sendable {
         self.lease = lease
         self.replication = replication
         self.pendingRemovals = pendingRemovals
-        state = Lock(State(journal: CallerJournal(bytesMax: min(4 << 20, bytesMax))))
+        state = Lock(State(journal: CallerJournal(bytesMax: min(Self.defaultBytesMax, bytesMax))))
     }
 
     package var count: Int { state.withLock { $0.journal.count } }
@@ -60,32 +65,43 @@ package final class WriteJournal: Sendable {
     /// - Parameter wasDeclaredDead: Whether this peer was declared dead. If so, all entries are replayed, even if this peer's ownership
     ///   lease is still valid. Members can declare a peer dead before its lease lapses if their connections to it are refused.
     package func tick(wasDeclaredDead: Bool = false) {
+        replayOrphanedWrites(wasDeclaredDead: wasDeclaredDead)
+        let owners = state.withLock { $0.journal.owners(after: $0.lastPolled) }
+        for owner in owners {
+            startPoll(of: owner)
+        }
+    }
+
+    private func replayOrphanedWrites(wasDeclaredDead: Bool) {
         let view = cluster.routing.view
         let generation = lease.generation
         let holdsLease = !wasDeclaredDead && (cluster.isObserver || lease.isHeld)
         state.withLock { state in
-            let replayed = state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) {
-                view?.member($0)?.status.isPresent == true
+            let replayed = state.journal.takeEntriesToReplay(holdsLease: holdsLease, generation: generation) { owner in
+                view?.member(owner)?.status.isPresent == true
             }
             // Queue the replays under the lock, so that `unreplicatedKeys` cannot miss them.
             for entry in replayed {
                 pendingRemovals.enqueue(.older(OwnedKey(cache: entry.cache, bytes: entry.key), than: entry.stamp))
             }
         }
-        for owner in state.withLock({ $0.journal.owners(after: $0.lastPolled) }) {
-            guard state.withLock({ $0.begin(at: owner) }) else { continue }
-            let isStarted = cluster.tasks.start { [self] in
-                let clock = owner == cluster.me ? replication.replicatedThrough : await replication.replicatedThrough(at: owner)
-                self.state.withLock { state in
-                    if let clock {
-                        state.journal.removeReplicated(through: clock, by: owner)
-                    }
-                    state.polling.remove(owner)
+    }
+
+    /// Asks an owner how far it has replicated, and removes the writes up to that point from the journal.
+    private func startPoll(of owner: PeerID) {
+        let mayPoll = state.withLock { $0.beginPoll(of: owner) }
+        guard mayPoll else { return }
+        let task = cluster.tasks.start { [self] in
+            let clock = owner == cluster.me ? replication.replicatedThrough : await replication.replicatedThrough(at: owner)
+            state.withLock { state in
+                if let clock {
+                    state.journal.removeReplicated(through: clock, by: owner)
                 }
+                state.polling.remove(owner)
             }
-            if isStarted == nil {
-                state.withLock { _ = $0.polling.remove(owner) }
-            }
+        }
+        if task == nil {
+            state.withLock { _ = $0.polling.remove(owner) }
         }
     }
 }
