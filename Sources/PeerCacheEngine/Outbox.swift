@@ -41,13 +41,14 @@ package struct Outbox: Sendable {
         }
     }
 
+    /// A change or a clear that has not been acknowledged yet, with its progress.
     private struct Pending<Value: Sendable>: Sendable {
         var value: Value
         var isInFlight = false
         /// Whether the key is in the unsent part of `queue`.
         var isQueued = false
         /// The number of writes that are stamped but not stored yet. The key waits for them, so that the tier gets the new value.
-        var writes = 0
+        var unfinishedWrites = 0
         var waiters: [Waiter] = []
         /// The number of waiters that were registered before the latest send began. That send includes their changes.
         var sentWaiterCount = 0
@@ -78,7 +79,7 @@ package struct Outbox: Sendable {
     private var next = 0
     private let bytesMax: Int
     private var bytes = 0
-    private var highest = Stamp.zero
+    private var highestStamp = Stamp.zero
 
     /// The estimated bookkeeping bytes for one queued key. They count against the memory limit, in addition to the key's own bytes.
     private static let overhead = 192
@@ -99,10 +100,17 @@ package struct Outbox: Sendable {
     var queueLength: Int { queue.count }
 
     /// The stamp of the oldest pending item, or `nil` if there is none. Only the latest change to each key counts. This is O(changes).
-    package var oldest: Stamp? { (changes.values.map(\.value.stamp) + clears.values.map(\.value.stamp)).min() }
+    package var oldest: Stamp? {
+        let changeStamps = changes.values.map(\.value.stamp)
+        let clearStamps = clears.values.map(\.value.stamp)
+        return (changeStamps + clearStamps).min()
+    }
 
     /// The buckets that have pending changes, or all buckets if a clear is pending. This is O(changes).
-    package var buckets: BucketSet { clears.isEmpty ? BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) }) : .all }
+    package var buckets: BucketSet {
+        guard clears.isEmpty else { return .all }
+        return BucketSet(changes.values.map { BucketIndex(hash: $0.value.hash) })
+    }
 
     /// Returns whether a change to the key, or a clear of its cache, is pending.
     package func covers(_ key: OwnedKey) -> Bool {
@@ -116,29 +124,29 @@ package struct Outbox: Sendable {
     /// - Returns: `false` if the queue overflowed, in which case the affected caches will be cleared instead.
     @discardableResult
     package mutating func enqueue(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp, isInProgress: Bool = false) -> Bool {
-        highest = max(highest, stamp)
+        highestStamp = max(highestStamp, stamp)
         if let pending = changes[key] {
             changes[key]?.value.stamp = max(pending.value.stamp, stamp)
             if isInProgress {
-                changes[key]?.writes += 1
+                changes[key]?.unfinishedWrites += 1
             }
             return true
         }
-        changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), writes: isInProgress ? 1 : 0)
+        changes[key] = Pending(value: Change(key: key, hash: hash, stamp: stamp), unfinishedWrites: isInProgress ? 1 : 0)
         schedule(key)
         bytes += key.bytes.count + Self.overhead
         guard bytes > bytesMax else { return true }
         for cache in Set(changes.keys.map(\.cache)) {
-            clear(cache, upTo: highest)
+            clear(cache, upTo: highestStamp)
         }
         return false
     }
 
     /// Reports that a write queued with `isInProgress` has become visible or was abandoned, so that its key can be sent.
     package mutating func stored(_ key: OwnedKey) {
-        guard let pending = changes[key], pending.writes > 0 else { return }
-        changes[key]?.writes -= 1
-        if pending.writes == 1, !pending.isInFlight {
+        guard let pending = changes[key], pending.unfinishedWrites > 0 else { return }
+        changes[key]?.unfinishedWrites -= 1
+        if pending.unfinishedWrites == 1, !pending.isInFlight {
             schedule(key)
         }
     }
@@ -161,7 +169,8 @@ package struct Outbox: Sendable {
         if keepsChanges {
             return
         }
-        for (key, pending) in changes where key.cache == cache && pending.value.stamp <= stamp && !pending.isInFlight {
+        for (key, pending) in changes where key.cache == cache {
+            guard pending.value.stamp <= stamp, !pending.isInFlight else { continue }
             bytes -= key.bytes.count + Self.overhead
             changes[key] = nil
             clears[cache]?.waiters += pending.waiters
@@ -200,7 +209,7 @@ package struct Outbox: Sendable {
             let key = queue[next]
             next += 1
             changes[key]?.isQueued = false
-            guard let pending = changes[key], !pending.isInFlight, pending.writes == 0 else { continue }
+            guard let pending = changes[key], !pending.isInFlight, pending.unfinishedWrites == 0 else { continue }
             changes[key]?.beginSend()
             batch.changes.append(pending.value)
         }
@@ -246,6 +255,7 @@ package struct Outbox: Sendable {
         return waiters
     }
 
+    /// Queues the items of a batch again, because it was not acknowledged.
     package mutating func requeue(_ batch: Batch) {
         for pendingClear in batch.clears {
             clears[pendingClear.cache]?.isInFlight = false

@@ -88,14 +88,19 @@ package final class DependencyGraph: Sendable {
         for input in added {
             node(input).isInput.store(true, ordering: .sequentiallyConsistent)
         }
-        // Other peers may have derived values that this process's earlier changes to a direct or indirect input did not remove.
-        for cache in caches.all where !cluster.lifecycle.isAlone && node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) {
-            let isInput = added.contains(cache.name) || dependents(of: cache.name).contains { added.contains($0.name) }
-            if isInput {
+        removeValuesDerivedBeforeChanges(toInputs: added)
+        return true
+    }
+
+    /// Removes derived values that this process's earlier changes did not remove, because it did not know the dependency yet.
+    private func removeValuesDerivedBeforeChanges(toInputs inputs: [String]) {
+        for cache in caches.all where !cluster.lifecycle.isAlone {
+            guard node(cache.name).hasChanged.load(ordering: .sequentiallyConsistent) else { continue }
+            let affectsInputs = inputs.contains(cache.name) || dependents(of: cache.name).contains { inputs.contains($0.name) }
+            if affectsInputs {
                 cache.derivedValues.startRemovingDerivedValues(of: .all)
             }
         }
-        return true
     }
 
     /// Returns every input that any peer has declared for a cache.
@@ -111,21 +116,31 @@ package final class DependencyGraph: Sendable {
     /// Returns the direct and indirect dependents of a cache. Each comes after all of its inputs, unless they form a cycle.
     func dependents(of name: String) -> [UntypedCache] {
         let edges = state.withLock(\.dependents)
-        var visited: Set = [name]
+        // The cache itself comes last in post-order.
+        let names = Self.postOrder(from: name, edges: edges).dropLast().reversed()
+        let dependents = names.compactMap { name in
+            // A test may release its standalone peer, which empties the registry, and keep using the caches.
+            caches[name] ?? caches.inUse.last { $0.name == name }
+        }
+        return dependents.filter { $0.descriptor.failure == nil }
+    }
+
+    /// Searches the graph depth-first, and returns the names in the order in which their searches end.
+    private static func postOrder(from root: String, edges: [String: [String]]) -> [String] {
+        var visited: Set = [root]
         var finished: [String] = []
-        var path = [(name: name, next: 0)]
-        while let (current, next) = path.popLast() {
-            guard let dependents = edges[current], next < dependents.count else {
+        var path = [(name: root, nextEdge: 0)]
+        while let (current, nextEdge) = path.popLast() {
+            guard let dependents = edges[current], nextEdge < dependents.count else {
                 finished.append(current)
                 continue
             }
-            path.append((current, next + 1))
-            if visited.insert(dependents[next]).inserted {
-                path.append((dependents[next], 0))
+            path.append((current, nextEdge + 1))
+            let dependent = dependents[nextEdge]
+            if visited.insert(dependent).inserted {
+                path.append((dependent, 0))
             }
         }
-        // A test may release its standalone peer, which empties the registry, and keep using the caches.
-        let found = finished.dropLast().reversed().compactMap { name in caches[name] ?? caches.inUse.last { $0.name == name } }
-        return found.filter { $0.descriptor.failure == nil }
+        return finished
     }
 }

@@ -42,10 +42,13 @@ package final class DerivedValueRemover: Sendable {
     /// Waits until the derived values are removed on all members. If that is not done by the deadline, the removal is queued for retries.
     private func removeDerivedValues(of change: InputChange, until deadline: Int64?) async {
         let batch = submit(change)
-        if await batch.signal.wait(until: deadline ?? cluster.removalDeadline, for: { batch.hasEnded.load(ordering: .acquiring) }) {
-            return
+        let hasEnded = await batch.signal.wait(
+            until: deadline ?? cluster.removalDeadline,
+            for: { batch.hasEnded.load(ordering: .acquiring) }
+        )
+        if !hasEnded {
+            queueRemovalOfDerivedValues(of: change)
         }
-        queueRemovalOfDerivedValues(of: change)
     }
 
     /// Removes derived values in the background. Use this for a change that no caller in this process is waiting for.
@@ -79,37 +82,32 @@ package final class DerivedValueRemover: Sendable {
     private func submit(_ change: InputChange) -> DerivedRemovalQueue.Batch {
         let tags = derivedTags(of: change)
         let (batch, wasRunning) = dependencyNode.removals.withLock { queue in
-            let batch = queue.next ?? DerivedRemovalQueue.Batch()
-            queue.next = batch
-            queue.changeCount += 1
-            queue.tags += tags
-            if queue.tags.count > DerivedRemovalQueue.tagsMax {
-                queue.tags = [.input(cache)]
-            }
-            return (batch, exchange(&queue.isRunning, with: true))
+            let batch = queue.add(tags, of: cache)
+            let wasRunning = exchange(&queue.isRunning, with: true)
+            return (batch, wasRunning)
         }
-        if !wasRunning, cluster.tasks.start({ await self.runBatches() }) == nil {
-            while let (batch, tags, _) = takeBatch() {
-                endBatch(batch, unremoved: tags)
+        guard !wasRunning else { return batch }
+
+        let task = cluster.tasks.start { await self.runBatches() }
+        if task == nil {
+            // The peer has stopped, so end the batches here. Otherwise, their writers would wait until the deadline.
+            while let started = startNextBatch() {
+                endBatch(started.batch, unremoved: started.tags)
             }
         }
         return batch
     }
 
-    private func takeBatch() -> (DerivedRemovalQueue.Batch, tags: [HashedTag], changeCount: Int)? {
-        dependencyNode.removals.withLock { queue in
-            let taken = exchange(&queue, with: DerivedRemovalQueue())
-            queue.isRunning = taken.next != nil
-            return taken.next.map { ($0, taken.tags, taken.changeCount) }
-        }
+    private func startNextBatch() -> DerivedRemovalQueue.StartedBatch? {
+        dependencyNode.removals.withLock { $0.startNext() }
     }
 
     private func runBatches() async {
-        while let (batch, tags, changeCount) = takeBatch() {
-            let isRemoved = await removeFromDependents(tags + [.anyInput])
+        while let started = startNextBatch() {
+            let isRemoved = await removeFromDependents(started.tags + [.anyInput])
             // Look for other writers before resuming this batch's writers, whose next changes would look like concurrent ones.
-            let isBusy = changeCount > 1 || dependencyNode.removals.withLock { $0.next != nil }
-            endBatch(batch, unremoved: isRemoved ? nil : tags)
+            let isBusy = started.changeCount > 1 || dependencyNode.removals.withLock { $0.next != nil }
+            endBatch(started.batch, unremoved: isRemoved ? nil : started.tags)
             if isBusy {
                 try? await ClusterClock.sleep(for: DerivedRemovalQueue.collectionTime)
             }
@@ -123,7 +121,11 @@ package final class DerivedValueRemover: Sendable {
         guard cluster.lifecycle.hasJoined else { return false }
         let deadline = cluster.removalDeadline
         for dependent in dependencies.dependents(of: cache.name) {
-            guard (try? await dependent.bulkRemover.removeTags(tags, until: deadline)) != nil else { return false }
+            do {
+                _ = try await dependent.bulkRemover.removeTags(tags, until: deadline)
+            } catch {
+                return false
+            }
         }
         return true
     }

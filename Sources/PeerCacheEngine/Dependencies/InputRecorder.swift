@@ -24,6 +24,17 @@ package final class InputRecorder: Sendable {
             }
         }
 
+        /// Combines a loaded value's own tags with those of its inputs. If that gives too many, `.anyInput` stands for the inputs.
+        func combinedTags(with loadedTags: ValueTags) -> ValueTags {
+            guard loadedTags != .tooMany else { return loadedTags }
+            var ownTags = loadedTags.tags
+            if ttl != nil {
+                ownTags.append(.expiringInput)
+            }
+            let combined = ValueTags(ownTags + tags)
+            return combined == .tooMany ? ValueTags(ownTags + [.anyInput]) : combined
+        }
+
         mutating func limitTTL(to limit: Duration?) {
             if let limit {
                 ttl = min(ttl ?? limit, limit)
@@ -33,7 +44,7 @@ package final class InputRecorder: Sendable {
 
     /// The properties of a value that a build has read.
     private struct Input {
-        let tags: ValueTags
+        let tags: [HashedTag]
         let ttl: Duration?
         let isExpired: Bool
     }
@@ -111,7 +122,8 @@ package final class InputRecorder: Sendable {
         if found?.source == .fallback {
             distrust()
         }
-        record(hash, in: tracker, input: found.map { Input(tags: $0.tags, ttl: $0.ttl, isExpired: $0.isExpired) })
+        let input = found.map { Input(tags: $0.tags.tags, ttl: $0.ttl, isExpired: $0.isExpired) }
+        record(hash, in: tracker, input: input)
     }
 
     /// Records a key that the build has loaded itself, with `getOrLoad`.
@@ -125,23 +137,21 @@ package final class InputRecorder: Sendable {
             return
         }
         let isExpired = result.ttl == .zero && tracker.cache.staleWindow > 0
-        record(hash, in: tracker, input: Input(tags: result.tags, ttl: result.ttl, isExpired: isExpired))
+        record(hash, in: tracker, input: Input(tags: result.tags.tags, ttl: result.ttl, isExpired: isExpired))
     }
 
+    /// - Parameter value: The value that the build has read, or `nil` if the key has none.
     private func record(_ hash: UInt64, in tracker: InputTracker, input value: Input?) {
         let options = tracker.cache.options
-        let absenceTTL = options.absentFor > .zero ? options.absentFor : options.ttl
-        // The absence of a derived value carries neither the tags nor the TTL of its own inputs.
-        let isUnknown = value == nil && tracker.dependencyNode.hasInputs
-        // Inheriting the input's tags covers both tag removals and indirect inputs.
-        let inherited = value?.tags.tags ?? [isUnknown ? .anyInput : .absence(tracker.cache)]
+        let input = value ?? absence(in: tracker)
         state.withLock { state in
             state.cacheNames.insert(tracker.cache.name)
-            state.insert(inherited + [.input(keyHash: hash), .input(tracker.cache)])
-            if value?.isExpired == true {
+            // Inheriting the input's tags covers both tag removals and indirect inputs.
+            state.insert(input.tags + [.input(keyHash: hash), .input(tracker.cache)])
+            if input.isExpired {
                 state.hasExpiredInput = true
             } else {
-                state.limitTTL(to: isUnknown ? .zero : value.map(\.ttl) ?? absenceTTL)
+                state.limitTTL(to: input.ttl)
             }
             if tracker.cache.hasLaggingSource {
                 state.sourceLag = max(state.sourceLag, options.sourceLag)
@@ -149,17 +159,35 @@ package final class InputRecorder: Sendable {
         }
     }
 
+    /// Describes a key without a value as an input.
+    private func absence(in tracker: InputTracker) -> Input {
+        // The absence of a derived value carries neither the tags nor the TTL of its own inputs.
+        if tracker.dependencyNode.hasInputs {
+            return Input(tags: [.anyInput], ttl: .zero, isExpired: false)
+        }
+        let options = tracker.cache.options
+        let ttl = options.absentFor > .zero ? options.absentFor : options.ttl
+        return Input(tags: [.absence(tracker.cache)], ttl: ttl, isExpired: false)
+    }
+
     /// Limits the TTL to that of the key's cached absence, if it has one. A read that cannot load does not receive that TTL, so this
     /// asks the key's owner.
     func limitToCachedAbsence(of key: HashedKey, in tracker: InputTracker) async {
         let cluster = tracker.cluster
-        guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else { return distrust() }
+        guard state.withLock(\.ttl) != .zero, let owner = cluster.routing.owner(key.hash) else {
+            distrust()
+            return
+        }
         if owner == cluster.me {
-            return limitToLocalAbsence(of: key, in: tracker)
+            limitToLocalAbsence(of: key, in: tracker)
+            return
         }
         let message = tracker.cache.message(.fetch(allowsExpired: false, onlyIfSmall: true), key: key.bytes)
-        guard case .absent(_, _, let ttl) = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
-        else { return distrust() }
+        let response = await cluster.call(owner, message, timeout: cluster.defaultTimeout, failsIfUnresponsive: true)
+        guard case .absent(_, _, let ttl) = response else {
+            distrust()
+            return
+        }
         limitTTL(to: ttl.map(Duration.init(milliseconds:)))
     }
 
@@ -198,6 +226,12 @@ package final class InputRecorder: Sendable {
             result.ttl = .zero
             return
         }
+        restrict(&result, of: key, to: inputs, in: tracker)
+    }
+
+    /// Gives a loaded value the tags of its inputs, and keeps it from outliving them.
+    private func restrict(_ result: inout ErasedLoader.Result, of key: HashedKey, to inputs: State, in tracker: InputTracker) {
+        var inputs = inputs
         // A value that was built from an expired input has expired too. It is stored only if `softTimeout` can serve it, because readers
         // would otherwise receive an ever older value.
         let servesExpiredValues = tracker.cache.staleWindow > 0 && tracker.cache.options.softTimeout != nil
@@ -207,16 +241,15 @@ package final class InputRecorder: Sendable {
         if inputs.hasExpiredInput {
             inputs.ttl = .zero
         }
-        if result.tags != .tooMany {
-            let own = result.tags.tags + (inputs.ttl == nil ? [] : [.expiringInput])
-            let all = ValueTags(own + inputs.tags)
-            result.tags = all == .tooMany ? ValueTags(own + [.anyInput]) : all
-        }
+        result.tags = inputs.combinedTags(with: result.tags)
+
         // Shortly after a change in another region, an input may come from a database that has not received that change yet.
-        let lagStart = tracker.cluster.now.clock - UInt64(inputs.sourceLag.millisecondsRoundedUp) << 16
+        let lagClockUnits = HybridLogicalClock.reading(atMilliseconds: UInt64(inputs.sourceLag.millisecondsRoundedUp))
+        let lagStart = tracker.cluster.now.clock - lagClockUnits
         if inputs.sourceLag > .zero, tracker.entries.store.tagLog.isRemoved(result.tags, in: tracker.cache.index, clock: lagStart) {
             inputs.limitTTL(to: inputs.sourceLag)
         }
+
         guard let limit = inputs.ttl else { return }
         // A TTL of zero also reaches readers on other peers, so it limits the values that they derive from this one.
         result.ttl = min(tracker.entries.ttl(result.ttl, key.hash) ?? limit, limit)

@@ -59,7 +59,8 @@ package final class InputTracker: Sendable {
     /// The recorder of the current task's load, if this cache is one of that load's inputs.
     @inline(__always)
     package var activeRecorder: InputRecorder? {
-        dependencyNode.hasDependents ? LoadContext.current?.inputs.flatMap { $0.inputNames.contains(cache.name) ? $0 : nil } : nil
+        guard dependencyNode.hasDependents, let recorder = LoadContext.current?.inputs else { return nil }
+        return recorder.inputNames.contains(cache.name) ? recorder : nil
     }
 
     /// Tells the active recorder that a read of this cache begins. If the read succeeds, the caller must end it on the returned recorder.

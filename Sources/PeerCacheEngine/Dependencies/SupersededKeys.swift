@@ -19,7 +19,8 @@ final class SupersededKeys: Sendable {
     /// Adds or removes a key, depending on the result of its build.
     func update(_ key: HashedKey, after result: LoadResult) {
         guard case .value(let built) = result, !built.isStored, built.ttlMilliseconds == 0 else {
-            return remove(key)
+            remove(key)
+            return
         }
         hashes.withLock { hashes in
             if hashes.count >= Self.countMax {

@@ -26,9 +26,9 @@ package final class CacheLinks: Sendable {
     }
 
     package func add(_ name: String, replaces replacedName: String) {
-        state.withLock {
-            if $0.links[name]?.replacedName != replacedName {
-                $0.links[name] = Link(replacedName: replacedName)
+        state.withLock { state in
+            if state.links[name]?.replacedName != replacedName {
+                state.links[name] = Link(replacedName: replacedName)
             }
         }
     }
@@ -42,9 +42,15 @@ package final class CacheLinks: Sendable {
         activateLinks()
         let names = state.withLock { state -> [String] in
             state.invalidated.insert(cache.index)
-            return state.links.filter(\.value.isActive).compactMap { name, link in
-                name == cache.name ? link.replacedName : link.replacedName == cache.name ? name : nil
+            var names: [String] = []
+            for (name, link) in state.links where link.isActive {
+                if name == cache.name {
+                    names.append(link.replacedName)
+                } else if link.replacedName == cache.name {
+                    names.append(name)
+                }
             }
+            return names
         }
         return names.compactMap { caches[$0]?.invalidator }
     }
@@ -52,9 +58,10 @@ package final class CacheLinks: Sendable {
     /// Activates each link for which this peer knows both caches. Called every 100 ms, and before each invalidation. If one cache had
     /// invalidations in this process before the link was active, the other cache has missed them. The other cache is therefore emptied.
     func activateLinks() {
-        for (name, link) in state.withLock({ $0.links.filter { !$0.value.isActive } }) {
-            guard let new = caches[name], let old = caches[link.replacedName], new.descriptor.failure == nil, old.descriptor.failure == nil
-            else { continue }
+        let inactiveLinks = state.withLock { state in state.links.filter { !$0.value.isActive } }
+        for (name, link) in inactiveLinks {
+            guard let new = caches[name], let old = caches[link.replacedName] else { continue }
+            guard new.descriptor.failure == nil, old.descriptor.failure == nil else { continue }
             let invalidated = state.withLock { state -> Set<CacheIndex> in
                 guard state.links[name]?.isActive == false else { return [] }
                 state.links[name]?.isActive = true

@@ -41,11 +41,13 @@ struct ClusterRemoval: Sendable {
         var rounds = RemovalRounds(stamp: cluster.makeStamp(above: .zero), hasAllClocks: hasAllClocks)
         while true {
             let attempt = makeAttempt(stamp: rounds.stamp, deadline: deadline)
-            if rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement) {
+            let mustApplyLocally = rounds.begin(members: attempt.members.map(\.id), placement: attempt.placement)
+            if mustApplyLocally {
                 await applyLocally(attempt)
             }
             let remaining = attempt.members.filter { rounds.isWaiting(for: $0.id) }
-            for member in await Self.sendToAll(remaining, { await send(attempt, $0) }) {
+            let acknowledged = await Self.sendToAll(remaining) { await send(attempt, $0) }
+            for member in acknowledged {
                 rounds.acknowledge(by: member)
             }
             switch rounds.end(placement: cluster.routing.digest, makeStamp: { cluster.makeStamp(above: .zero) }) {
@@ -72,7 +74,8 @@ struct ClusterRemoval: Sendable {
     /// there is still time to send the removal.
     private func readClocks() async -> Bool {
         let now = ClusterClock.monotonicNanoseconds
-        let attempt = makeAttempt(stamp: .zero, deadline: now + (deadline - now) / 2)
+        let timeLeft = deadline - now
+        let attempt = makeAttempt(stamp: .zero, deadline: now + timeLeft / 2)
         let responders = await Self.sendToAll(attempt.members) { await attempt.send(cache.message(.readClock), to: $0.id, in: cluster) }
         return responders.count == attempt.members.count
     }
@@ -83,8 +86,11 @@ struct ClusterRemoval: Sendable {
         return Attempt(stamp: stamp, placement: routing.digest, members: members.map(\.record), deadline: deadline)
     }
 
-    private static func sendToAll(_ members: [MemberRecord], _ request: @escaping @Sendable (MemberRecord) async -> Bool) async -> [PeerID]
-    {
+    /// Runs a request for each member concurrently, and returns the members for which it succeeded.
+    private static func sendToAll(
+        _ members: [MemberRecord],
+        _ request: @escaping @Sendable (MemberRecord) async -> Bool
+    ) async -> [PeerID] {
         await withTaskGroup(of: PeerID?.self) { group in
             for member in members {
                 group.addTask { await request(member) ? member.id : nil }

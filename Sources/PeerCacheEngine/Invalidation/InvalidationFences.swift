@@ -16,10 +16,9 @@ package final class InvalidationFences: Sendable {
     }
 
     package func invalidationFence(for key: HashedKey) -> InvalidationFence {
-        let pending = pendingRemovals
-        return InvalidationFence(
-            keyStamp: pending.recent.entry(for: key.hash)?.stamp ?? .zero,
-            hasPendingTags: pending.hasTags(in: cache.index)
+        InvalidationFence(
+            keyStamp: pendingRemovals.recent.entry(for: key.hash)?.stamp ?? .zero,
+            hasPendingTags: pendingRemovals.hasTags(in: cache.index)
         )
     }
 
@@ -40,27 +39,25 @@ package final class InvalidationFences: Sendable {
 
     /// Whether a pending invalidation forbids keeping a value in the near cache.
     package func hasPendingInvalidation(of key: HashedKey, tags: ValueTags) -> Bool {
-        let pending = pendingRemovals
-        if pending.isIdle {
+        if pendingRemovals.isIdle {
             return false
         }
-        return pending.covers(key, of: cache) || pending.covers(tags, in: cache.index)
+        return pendingRemovals.covers(key, of: cache) || pendingRemovals.covers(tags, in: cache.index)
     }
 
     /// Returns the indices of the keys that must be read individually, because this process may have invalidated them. Checking for that
     /// requires a value's stamp and tags, and batch responses contain neither.
     func indicesNeedingFence(in keys: KeyList) -> [Int] {
-        let pending = pendingRemovals
         let placement = cluster.routing.digest
-        if pending.hasTags(in: cache.index) {
+        if pendingRemovals.hasTags(in: cache.index) {
             return Array(0..<keys.count)
         }
         return (0..<keys.count).filter { position in
-            if !pending.isIdle, pending.covers(keys.key(position), of: cache) {
+            if !pendingRemovals.isIdle, pendingRemovals.covers(keys.key(position), of: cache) {
                 return true
             }
             // After a placement change, check recently removed keys too. Their owner may have crashed before replicating the removal.
-            guard let recent = pending.recent.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
+            guard let recent = pendingRemovals.recent.entry(for: keys.hashes[position]), recent.placement != placement else { return false }
             return recent.stamp.milliseconds + ByteStore.tombstoneMilliseconds > cluster.milliseconds
         }
     }
@@ -76,12 +73,16 @@ package final class InvalidationFences: Sendable {
         let latestRemoval = log.latestClock(in: cache.index)
         guard latestRemoval > 0 else { return miss }
         miss.retryIfStale = { [index = cache.index, dependencyNode] stamp, tags in
-            // An absence has no tags. If it was derived from other caches, any removal may have affected it.
-            let tags = tags ?? (dependencyNode.hasInputs ? ValueTags([.wildcard]) : .empty)
+            let tags = tags ?? Self.tagsOfAbsence(in: dependencyNode)
             guard stamp.clock <= latestRemoval, log.mayBeRemoved(tags, in: index, loadedAt: stamp.clock) else { return nil }
             return makeMiss(Stamp(clock: latestRemoval, origin: .max))
         }
         return miss
+    }
+
+    /// An absence has no tags. If it was derived from other caches, any removal may have affected it.
+    private static func tagsOfAbsence(in node: DependencyGraph.Node) -> ValueTags {
+        node.hasInputs ? ValueTags([.wildcard]) : .empty
     }
 }
 

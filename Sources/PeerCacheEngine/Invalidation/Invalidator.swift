@@ -83,9 +83,19 @@ package final class Invalidator: Sendable {
         guard cache.failure == nil, !tags.isEmpty else { return }
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
-        if cluster.lifecycle.hasJoined, (try? await removeAll(tagged: tags, until: deadline)) != nil {
+        guard cluster.lifecycle.hasJoined else {
+            queueRemoval(of: tags)
             return
         }
+        do {
+            try await removeAll(tagged: tags, until: deadline)
+        } catch {
+            queueRemoval(of: tags)
+        }
+    }
+
+    /// Removes tags on this peer, and leaves the other members to ``PendingRemovals``.
+    private func queueRemoval(of tags: [HashedTag]) {
         bulkRemover.queueRemoval(of: tags)
         derivedValues.queueRemovalOfDerivedValues(of: .tags(tags))
     }
@@ -157,7 +167,10 @@ package final class Invalidator: Sendable {
         guard cache.failure == nil else { return }
         _ = try? await preconditions.prepare()
         // A peer that has not joined its cluster yet does not know all members, so it only queues the removal.
-        guard cluster.lifecycle.hasJoined else { return queueRemovalOfAllValues() }
+        guard cluster.lifecycle.hasJoined else {
+            queueRemovalOfAllValues()
+            return
+        }
         do {
             try await removeAll(until: deadline)
         } catch {
@@ -180,11 +193,9 @@ package final class Invalidator: Sendable {
             self.bulkRemover.clearLocally(upTo: attempt.stamp)
             await self.bulkRemover.clearBackingStore(upTo: attempt.stamp)
         } send: { attempt, member in
-            await attempt.send(
-                self.cache.message(.clear(upTo: attempt.stamp, RemovalScope(placement: attempt.placement))),
-                to: member.id,
-                in: self.cluster
-            )
+            let scope = RemovalScope(placement: attempt.placement)
+            let message = self.cache.message(.clear(upTo: attempt.stamp, scope))
+            return await attempt.send(message, to: member.id, in: self.cluster)
         }
         try await derivedValues.changing(.all, until: removal.deadline) {
             let stamp = try await removal.run()
@@ -213,7 +224,8 @@ package final class Invalidator: Sendable {
     package func withLinkedCaches(_ invalidate: @escaping @Sendable (Invalidator) async throws -> Void) async throws {
         let linked = cache.failure == nil ? links.beginInvalidation(of: cache) : []
         if linked.isEmpty {
-            return try await invalidate(self)
+            try await invalidate(self)
+            return
         }
         try await withThrowingTaskGroup(of: Void.self) { group in
             for invalidator in [self] + linked {

@@ -23,11 +23,18 @@ package final class PendingRemovals: Sendable {
         fileprivate var cost: Int {
             switch self {
             case .key(let key), .older(let key, _):
-                key.bytes.count + 192
+                key.bytes.count + PendingRemovals.itemCost
             case .tags, .cache:
-                192
+                PendingRemovals.itemCost
             }
         }
+    }
+
+    /// One attempt to remove an item.
+    private struct Retry: Sendable {
+        let item: Item
+        /// The item's sequence number when the attempt began.
+        let number: UInt64
     }
 
     private struct State {
@@ -43,6 +50,44 @@ package final class PendingRemovals: Sendable {
         var bytes = 0
         /// The sequence number at which a write last did not fit in the journal, or lost its replay.
         var lastOverflowNumber: UInt64 = 0
+
+        mutating func insert(_ item: Item, number: UInt64) {
+            // Do not queue a pending item twice. It is either in the queue, or will return there after its current attempt.
+            let previousNumber = items.updateValue(number, forKey: item)
+            guard previousNumber == nil else { return }
+            queued.append(item)
+            bytes += item.cost
+        }
+
+        mutating func insert(_ tag: HashedTag, in cache: CacheIndex, number: UInt64) {
+            let previousNumber = tags[cache, default: [:]].updateValue(number, forKey: tag)
+            if previousNumber == nil {
+                bytes += PendingRemovals.tagCost
+            }
+        }
+
+        mutating func remove(_ item: Item) {
+            guard items.removeValue(forKey: item) != nil else { return }
+            bytes -= item.cost
+        }
+
+        mutating func removeTags(in cache: CacheIndex) {
+            guard let removed = tags.removeValue(forKey: cache) else { return }
+            bytes -= removed.count * PendingRemovals.tagCost
+        }
+
+        /// Replaces all items with one removal of each affected cache.
+        mutating func replaceWithCacheRemovals(number: UInt64) {
+            let caches = Set(items.keys.map(\.cache))  // The order does not matter.
+            items = [:]
+            tags = [:]
+            next = []
+            queued = []
+            bytes = 0
+            for cache in caches {
+                insert(.cache(cache), number: number)
+            }
+        }
 
         /// Removes completed and repeated items from the retry queue if they make up more than half of it.
         mutating func compactQueue() {
@@ -64,10 +109,16 @@ package final class PendingRemovals: Sendable {
     /// The memory limit for pending items. If it is exceeded, the affected caches are cleared instead.
     private let bytesMax: Int
 
+    /// The most retries that run at once.
     private static let runningMax = 64
-    /// `tagCost` is how many bytes a pending tag counts against the memory limit. `tagsPerRetry` is the most tags that one retry sends.
+    /// The estimated bookkeeping bytes of a pending item, which count against the memory limit.
+    private static let itemCost = 192
+    /// The bytes that a pending tag counts against the memory limit.
     private static let tagCost = 48
+    /// The most tags that one retry sends.
     private static let tagsPerRetry = 4096
+    private static let drainPollInterval = Duration.milliseconds(20)
+
     package let recent = RecentInvalidations()
     private let cluster: Cluster
     private let caches: CacheRegistry
@@ -84,7 +135,13 @@ package final class PendingRemovals: Sendable {
     package var isIdle: Bool { count.load(ordering: .relaxed) == 0 }
 
     /// The number of pending keys, tags and caches.
-    package var pendingCount: Int { state.withLock { $0.tags.values.reduce($0.items.count) { $0 + $1.count - 1 } } }
+    package var pendingCount: Int {
+        state.withLock { state in
+            let tagCount = state.tags.values.reduce(0) { $0 + $1.count }
+            // Each cache with pending tags also has a `.tags` item, which must not be counted.
+            return state.items.count - state.tags.count + tagCount
+        }
+    }
 
     /// The length of the retry queue, including completed items. Tests check that it stays bounded.
     var queueLength: Int { state.withLock { $0.next.count + $0.queued.count } }
@@ -94,7 +151,10 @@ package final class PendingRemovals: Sendable {
         if isIdle {
             return false
         }
-        return state.withLock { $0.items[.key(OwnedKey(key, of: cache))] != nil || $0.items[.cache(cache.index)] != nil }
+        return state.withLock { state in
+            let item = Item.key(OwnedKey(key, of: cache))
+            return state.items[item] != nil || state.items[.cache(cache.index)] != nil
+        }
     }
 
     /// The keys whose invalidation or journal replay is pending, in no particular order.
@@ -117,7 +177,10 @@ package final class PendingRemovals: Sendable {
     package func covers(_ tags: ValueTags, in cache: CacheIndex) -> Bool {
         guard !isIdle, !tags.isEmpty, let pending = state.withLock({ $0.tags[cache] }) else { return false }
         return tags.tags.contains { tag in
-            tag == .wildcard || pending[tag] != nil || tag.isTruncated && pending.keys.contains(where: tag.matches)
+            if tag == .wildcard || pending[tag] != nil {
+                return true
+            }
+            return tag.isTruncated && pending.keys.contains(where: tag.matches)
         }
     }
 
@@ -130,25 +193,21 @@ package final class PendingRemovals: Sendable {
     func enqueue(_ item: Item, tags: [HashedTag] = []) {
         change { state in
             let number = lastSequenceNumber.add(1, ordering: .relaxed).newValue
-            for tag in tags where state.tags[item.cache, default: [:]].updateValue(number, forKey: tag) == nil {
-                state.bytes += Self.tagCost
+            for tag in tags {
+                state.insert(tag, in: item.cache, number: number)
             }
+            // A pending removal of the whole cache covers the key, but it needs another attempt if one is already running.
             if case .key(let key) = item, state.items[.cache(key.cache)] != nil {
                 state.items[.cache(key.cache)] = number
                 return
             }
-            enter(item, number, &state)
-            guard state.bytes > bytesMax else { return }
-            dropReplaysOfPlainWrites(number, &state)
-            guard state.bytes > bytesMax else { return }
-            let caches = Set(state.items.keys.map(\.cache))  // The order does not matter.
-            state.items = [:]
-            state.tags = [:]
-            state.next = []
-            state.queued = []
-            state.bytes = 0
-            for cache in caches {
-                enter(.cache(cache), number, &state)
+            state.insert(item, number: number)
+
+            if state.bytes > bytesMax {
+                dropReplaysOfPlainWrites(number, &state)
+            }
+            if state.bytes > bytesMax {
+                state.replaceWithCacheRemovals(number: number)
             }
         }
     }
@@ -161,7 +220,7 @@ package final class PendingRemovals: Sendable {
             if let cache = cachesByIndex[key.cache], recent.entry(for: cache.descriptor.hash(key.bytes)) != nil {
                 continue
             }
-            drop(item, &state)
+            state.remove(item)
             state.lastOverflowNumber = number
             cluster.counters.add(.journalOverflows)
         }
@@ -185,19 +244,6 @@ package final class PendingRemovals: Sendable {
         state.withLock { $0.lastOverflowNumber > number }
     }
 
-    private func enter(_ item: Item, _ number: UInt64, _ state: inout State) {
-        // If the item is already pending, do not queue it twice. It is either in the queue, or will return there after its current attempt.
-        guard state.items.updateValue(number, forKey: item) == nil else { return }
-        state.queued.append(item)
-        state.bytes += item.cost
-    }
-
-    private func drop(_ item: Item, _ state: inout State) {
-        if state.items.removeValue(forKey: item) != nil {
-            state.bytes -= item.cost
-        }
-    }
-
     /// The latest sequence number. Read it before a write, and pass it to ``discard(_:of:upTo:)`` afterwards.
     var sequenceNumber: UInt64 { lastSequenceNumber.load(ordering: .relaxed) }
 
@@ -211,7 +257,7 @@ package final class PendingRemovals: Sendable {
         change { state in
             let item = Item.key(OwnedKey(key, of: cache))
             if let number = state.items[item], number <= lastNumber {
-                drop(item, &state)
+                state.remove(item)
             }
         }
     }
@@ -222,7 +268,7 @@ package final class PendingRemovals: Sendable {
         change { state in
             for item in state.items.keys {
                 if case .older = item {
-                    drop(item, &state)
+                    state.remove(item)
                 }
             }
         }
@@ -240,23 +286,28 @@ package final class PendingRemovals: Sendable {
     package func tick() {
         // Limit the iterations. A removal that fails immediately goes straight back into the queue, so the queue might never empty.
         for _ in 0..<Self.runningMax {
-            guard let first = next() else { return }
-            let isStarted = cluster.tasks.start {
-                var item: (Item, number: UInt64)? = first
-                while let (removed, number) = item {
-                    let isConfirmed = await self.remove(removed)
-                    self.ended(removed, number, isConfirmed: isConfirmed)
-                    // Continue with the next item immediately, as long as owners acknowledge the removals.
-                    item = isConfirmed ? self.next() : nil
-                }
-            }
-            if isStarted == nil {
-                return ended(first.0, first.number, isConfirmed: false)
+            guard let retry = beginRetry() else { return }
+            let task = cluster.tasks.start { await self.runRetries(startingWith: retry) }
+            if task == nil {
+                endRetry(retry, isConfirmed: false)
+                return
             }
         }
     }
 
-    private func next() -> (Item, number: UInt64)? {
+    /// Retries one item after another, as long as owners acknowledge the removals.
+    private func runRetries(startingWith first: Retry) async {
+        var retry = first
+        while true {
+            let isConfirmed = await remove(retry.item)
+            endRetry(retry, isConfirmed: isConfirmed)
+            guard isConfirmed, let next = beginRetry() else { return }
+            retry = next
+        }
+    }
+
+    /// Takes the next item from the queue, unless too many retries are running.
+    private func beginRetry() -> Retry? {
         if isIdle {
             return nil
         }
@@ -269,21 +320,21 @@ package final class PendingRemovals: Sendable {
             while let item = state.next.popLast() {
                 guard let number = state.items[item] else { continue }
                 state.running += 1
-                return (item, number)
+                return Retry(item: item, number: number)
             }
             return nil
         }
     }
 
-    private func ended(_ item: Item, _ number: UInt64, isConfirmed: Bool) {
+    private func endRetry(_ retry: Retry, isConfirmed: Bool) {
+        let item = retry.item
         change { state in
             state.running -= 1
-            guard let latest = state.items[item] else { return }
+            guard let latestNumber = state.items[item] else { return }
             if case .tags(let cache) = item, state.tags[cache] != nil {
-                return state.queued.append(item)
-            }
-            if isConfirmed, latest == number {
-                drop(item, &state)
+                state.queued.append(item)
+            } else if isConfirmed, latestNumber == retry.number {
+                state.remove(item)
             } else {
                 state.queued.append(item)
             }
@@ -305,10 +356,11 @@ package final class PendingRemovals: Sendable {
         }
     }
 
+    /// Makes one attempt, and returns whether the removal is complete.
     private func remove(_ item: Item) async -> Bool {
         // A test may release its standalone peer, which empties the registry, and keep using the caches.
         guard let cache = caches.byIndex[item.cache] ?? caches.inUse.last(where: { $0.index == item.cache }) else {
-            change { state in state.bytes -= Self.tagCost * (state.tags.removeValue(forKey: item.cache)?.count ?? 0) }
+            change { $0.removeTags(in: item.cache) }
             return true
         }
         // A peer that has not joined yet considers itself the owner of every key, and would acknowledge its own removal.
@@ -316,29 +368,9 @@ package final class PendingRemovals: Sendable {
         do {
             switch item {
             case .key(let key):
-                let key = cache.descriptor.key(key.bytes)
-                let placement = cluster.routing.digest
-                try await cache.derivedValues.changing(.keys([key.hash])) {
-                    let removal = try await cache.consistency.write(.tombstone(), to: key)
-                    cache.invalidator.noteInvalidation(of: key, at: removal.stamp, under: placement)
-                }
+                try await removeKey(cache.descriptor.key(key.bytes), from: cache)
             case .older(let key, let stamp):
-                do {
-                    // The old value was readable again until now, so other values may have been derived from it.
-                    let key = cache.descriptor.key(key.bytes)
-                    _ = try await cache.derivedValues.changing(.keys([key.hash])) {
-                        try await cache.primaryBackup.write(.tombstone(), to: key, olderThan: stamp)
-                    }
-                    // The owner waits for no replica here, but a takeover relies on replicas having every removal of such a cache.
-                    // An invalidated key waits for the replicas too, because its fence can end with the replay.
-                    if cache.descriptor.ackedBy > 1 || recent.entry(for: key.hash) != nil {
-                        guard await cache.invalidator.confirmRemovalAtReplicas(of: key, at: stamp.predecessor) else { return false }
-                    }
-                } catch let error as any CodedError where error.kind == .incompatibleCache {
-                    return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
-                }
-                guard CallerJournal.isReplayFinal(isObserver: cluster.isObserver, holdsLease: lease.isHeld) else { return false }
-                cluster.counters.add(.journalReplays)
+                return try await replayWrite(of: cache.descriptor.key(key.bytes), at: stamp, in: cache)
             case .tags:
                 try await removeTags(of: cache)
             case .cache:
@@ -350,12 +382,47 @@ package final class PendingRemovals: Sendable {
         }
     }
 
+    private func removeKey(_ key: HashedKey, from cache: UntypedCache) async throws {
+        let placement = cluster.routing.digest
+        try await cache.derivedValues.changing(.keys([key.hash])) {
+            let removal = try await cache.consistency.write(.tombstone(), to: key)
+            cache.invalidator.noteInvalidation(of: key, at: removal.stamp, under: placement)
+        }
+    }
+
+    /// Removes the key's entry if it is older than a journaled write, and returns whether the replay is complete.
+    private func replayWrite(of key: HashedKey, at stamp: Stamp, in cache: UntypedCache) async throws -> Bool {
+        do {
+            // The old value was readable again until now, so other values may have been derived from it.
+            _ = try await cache.derivedValues.changing(.keys([key.hash])) {
+                try await cache.primaryBackup.write(.tombstone(), to: key, olderThan: stamp)
+            }
+        } catch let error as any CodedError where error.kind == .incompatibleCache {
+            return true  // A deploy has changed the cache's types, so the new owner has no readable value to remove.
+        }
+
+        // The owner waits for no replica here, but if `ackedBy` exceeds one, a takeover relies on the replicas having every removal.
+        // An invalidated key waits for the replicas too, because its fence can end with the replay.
+        if cache.descriptor.ackedBy > 1 || recent.entry(for: key.hash) != nil {
+            let isConfirmed = await cache.invalidator.confirmRemovalAtReplicas(of: key, at: stamp.predecessor)
+            guard isConfirmed else { return false }
+        }
+
+        guard CallerJournal.isReplayFinal(isObserver: cluster.isObserver, holdsLease: lease.isHeld) else { return false }
+        cluster.counters.add(.journalReplays)
+        return true
+    }
+
     /// Retries until all removals are acknowledged. Returns `false` if some are still pending after the timeout.
     package func drain(within timeout: Duration) async -> Bool {
         let deadline = ClusterClock.monotonicNanoseconds &+ timeout.nanosecondsSaturating
         while !isIdle, ClusterClock.monotonicNanoseconds < deadline {
             tick()
-            guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { break }
+            do {
+                try await ClusterClock.sleep(for: Self.drainPollInterval)
+            } catch {
+                break
+            }
         }
         return isIdle
     }

@@ -18,11 +18,31 @@ final class TagRemovalForwarder: Sendable {
         var missedThrough: [CacheIndex: UInt64] = [:]
         /// For each cache, the clock value up to which the log has discarded missed removals. Those removals can no longer be sent.
         var discardedThrough: [CacheIndex: UInt64] = [:]
+
+        mutating func recordMissedRemoval(at clock: UInt64, in cache: CacheIndex, log: TagRemovalLog) {
+            missedThrough[cache] = max(missedThrough[cache] ?? 0, clock)
+            // All caches share the log, so this removal may have pushed out the records of any cache.
+            for (index, missed) in missedThrough {
+                let discarded = log.discardedClock(in: index)
+                if discarded > since {
+                    discardedThrough[index] = min(discarded, missed)
+                }
+            }
+        }
     }
 
     private struct State {
         var links: [ConnectionID: Link] = [:]
         var absences: [PeerID: Absence] = [:]
+
+        /// Returns the connections whose catch-up must be repeated, and marks them as caught up.
+        mutating func takeLaggingConnections() -> [PeerConnection] {
+            let lagging = links.values.filter(\.needsCatchUp).map(\.connection)
+            for connection in lagging {
+                links[connection.id]?.needsCatchUp = false
+            }
+            return lagging
+        }
     }
 
     private let state = Lock(State())
@@ -64,19 +84,15 @@ final class TagRemovalForwarder: Sendable {
         // during its catch-up would make the other peers drop their values.
         state.withLock { state in
             for (id, var absence) in state.absences where !recipients.contains(id.originTag) {
-                absence.missedThrough[cache.index] = max(absence.missedThrough[cache.index] ?? 0, latest)
-                // All caches share the log, so this removal may have pushed out the records of any cache.
-                for (index, missed) in absence.missedThrough {
-                    let discarded = log.discardedClock(in: index)
-                    if discarded > absence.since {
-                        absence.discardedThrough[index] = min(discarded, missed)
-                    }
-                }
+                absence.recordMissedRemoval(at: latest, in: cache.index, log: log)
                 state.absences[id] = absence
             }
         }
-        for connection in state.withLock({ $0.links.values.map(\.connection) }) where !recipients.contains(connection.peer.originTag) {
-            if !post(records, of: cache, to: connection) {
+
+        let connections = state.withLock { $0.links.values.map(\.connection) }
+        for connection in connections where !recipients.contains(connection.peer.originTag) {
+            let isPosted = post(records, of: cache, to: connection)
+            if !isPosted {
                 retryLater(connection)
             }
         }
@@ -88,20 +104,18 @@ final class TagRemovalForwarder: Sendable {
         let lagging = state.withLock { state in
             for member in view.members where member.status == .dead && state.absences[member.record.id] == nil {
                 // Go back by one request timeout, because a removal can still be in progress that long after it got its stamp.
-                let since = Self.clock(member.since, minusMilliseconds: UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout)))
+                let timeout = UInt64(RequestTimeout.milliseconds(of: cluster.callTimeout))
+                let since = Self.clock(member.since, minusMilliseconds: timeout)
                 state.absences[member.record.id] = Absence(since: since)
             }
             if !state.absences.isEmpty {
                 let upToDate = Set(state.links.values.filter { !$0.needsCatchUp }.map(\.connection.peer))
                 state.absences = state.absences.filter { id, _ in
-                    view.member(id).map { $0.status == .dead || !upToDate.contains(id) } ?? false
+                    guard let member = view.member(id) else { return false }
+                    return member.status == .dead || !upToDate.contains(id)
                 }
             }
-            let lagging = state.links.values.filter(\.needsCatchUp).map(\.connection)
-            for connection in lagging {
-                state.links[connection.id]?.needsCatchUp = false
-            }
-            return lagging
+            return state.takeLaggingConnections()
         }
         for connection in lagging {
             catchUp(connection)
@@ -120,7 +134,8 @@ final class TagRemovalForwarder: Sendable {
                 records.append(TagRemovalRecord(tag: .wildcard, clock: discarded))
             }
             guard post(records, of: cache, to: connection) else {
-                return retryLater(connection)
+                retryLater(connection)
+                return
             }
         }
     }
@@ -132,11 +147,12 @@ final class TagRemovalForwarder: Sendable {
     /// Queues records without waiting for an answer. Returns false if the connection's queue is full.
     private func post(_ records: [TagRemovalRecord], of cache: CacheDescriptor, to connection: PeerConnection) -> Bool {
         records.slices(of: WireTagRemovals.countMax).allSatisfy { batch in
-            connection.post(cache.message(.removeTags(RemovalScope()), body: WireTagRemovals(records: Array(batch)).bytes))
+            let body = WireTagRemovals(records: Array(batch)).bytes
+            return connection.post(cache.message(.removeTags(RemovalScope()), body: body))
         }
     }
 
     private static func clock(_ clock: UInt64, minusMilliseconds milliseconds: UInt64) -> UInt64 {
-        clock - min(clock, milliseconds << 16)
+        clock - min(clock, HybridLogicalClock.reading(atMilliseconds: milliseconds))
     }
 }
