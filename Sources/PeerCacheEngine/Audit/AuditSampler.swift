@@ -2,17 +2,25 @@
 final class AuditSampler: Sendable {
     /// The size of the table, and therefore the most keys in one sample.
     static let keysMax = 1024
+    /// The number of bits in the index of a cell.
+    private static var indexBits: Int { keysMax.trailingZeroBitCount }
+    /// The golden ratio as a 32-bit fraction. Multiplying by it spreads hashes evenly over the cells.
+    private static let goldenRatio: UInt32 = 0x9E37_79B1
+    /// This bit is set in every used cell, so that a hash of zero differs from an empty cell.
+    private static let occupiedBit: UInt64 = 0x1_0000_0000
 
     /// Each cell holds the upper half of a recently read key's hash, or zero. A key overwrites any other key in its cell.
     private let recentReads = AtomicWords(count: AuditSampler.keysMax)
     /// Selects the cell of each key. It changes with every round, so that a hot key does not keep displacing the same other keys.
-    private let multiplier = Atomic<UInt32>(0x9E37_79B1)
+    private let multiplier = Atomic<UInt32>(AuditSampler.goldenRatio)
 
     /// Records a read of a key that this peer owns. This takes no lock, and writes nothing if the key is already in the table.
     func recordRead(_ keyHash: UInt64) {
         let hash = UInt32(keyHash >> 32)
-        let cell = recentReads.base + Int((hash &* multiplier.load(ordering: .relaxed)) >> 22)
-        let word = 1 << 32 | UInt64(hash)
+        let scrambled = hash &* multiplier.load(ordering: .relaxed)
+        let index = Int(scrambled >> (UInt32.bitWidth - Self.indexBits))
+        let cell = recentReads.base + index
+        let word = Self.occupiedBit | UInt64(hash)
         if cell.pointee.load(ordering: .relaxed) != word {
             cell.pointee.store(word, ordering: .relaxed)
         }
@@ -30,7 +38,8 @@ final class AuditSampler: Sendable {
             }
             cursor = (cursor + 1) % Self.keysMax
         }
-        multiplier.store(multiplier.load(ordering: .relaxed) &* 0x9E37_79B1, ordering: .relaxed)
+        let nextMultiplier = multiplier.load(ordering: .relaxed) &* Self.goldenRatio
+        multiplier.store(nextMultiplier, ordering: .relaxed)
         return hashes
     }
 }

@@ -23,6 +23,16 @@ package final class Auditor: Sendable {
         var retriesLeft = Auditor.retriesMax
     }
 
+    /// The checks that one tick starts.
+    private struct Work: Sendable {
+        /// The suspects whose next load is due.
+        let suspects: [Suspect]
+        /// The upper halves of the hashes of recently read keys.
+        var sampledHashes: [UInt32] = []
+        /// The number of stored keys to check, whether or not they were read.
+        var sweepCount = 0
+    }
+
     private struct State {
         var lastRoundAt: UInt64 = 0
         var isRunning = false
@@ -39,7 +49,7 @@ package final class Auditor: Sendable {
     /// The most keys per round. It also limits the number of suspects.
     package static let keysMax = AuditSampler.keysMax
     /// No further keys are checked while the suspects' source values take up this many bytes.
-    private static let suspectBytesMax = 4 << 20
+    private static let suspectBytesMax = 4 * 1024 * 1024
     private static let periodMilliseconds: UInt64 = 600_000
     private static let periodCount: UInt64 = 6
     /// How often a suspect is checked again because its source has changed since the previous load.
@@ -83,62 +93,86 @@ package final class Auditor: Sendable {
 
     /// Returns the results of about the hour before `now`, which is in milliseconds since 1970.
     package func summary(now: UInt64) -> Summary {
-        state.withLock(\.periods).filter { $0.number + Self.periodCount > now / Self.periodMilliseconds }.reduce(into: Summary()) {
-            $0.checked = $0.checked + $1.summary.checked
-            $0.stale = $0.stale + $1.summary.stale
-            $0.oldestMilliseconds = max($0.oldestMilliseconds, $1.summary.oldestMilliseconds)
+        let currentPeriod = now / Self.periodMilliseconds
+        let periods = state.withLock(\.periods)
+        var total = Summary()
+        for (number, summary) in periods where number + Self.periodCount > currentPeriod {
+            total.checked += summary.checked
+            total.stale += summary.stale
+            total.oldestMilliseconds = max(total.oldestMilliseconds, summary.oldestMilliseconds)
         }
+        return total
     }
 
     /// Starts the checks that are due, unless earlier checks are still running. Called every 100 ms.
     func tick() {
         let now = cluster.milliseconds
-        let work = state.withLock { state -> (suspects: [Suspect], hashes: [UInt32], sweepCount: Int)? in
-            guard !state.isRunning else { return nil }
-            let suspects = Array(state.suspects.prefix { $0.dueAt <= now })
-            state.suspects.removeFirst(suspects.count)
-            // Subtract with overflow, so that a round also starts if the clock has moved backwards.
-            let isRoundDue = now &- state.lastRoundAt >= UInt64(schedule.interval.millisecondsRoundedUp)
-            if isRoundDue {
-                state.lastRoundAt = now
-            }
-            // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
-            let sweeps = isRoundDue && dependencyNode.hasDependents
-            let hashes = isRoundDue ? sampler.takeSample(of: sweeps ? schedule.keys / 2 : schedule.keys, from: &state.cursor) : []
-            state.isRunning = !suspects.isEmpty || !hashes.isEmpty || sweeps
-            return state.isRunning ? (suspects, hashes, sweeps ? schedule.keys - hashes.count : 0) : nil
-        }
-        guard let (suspects, hashes, sweepCount) = work else { return }
-        let task = cluster.tasks.start { [self] in
-            for suspect in suspects {
-                await self.confirm(suspect)
-            }
-            for hash in hashes {
-                for key in store.cachedKeys(of: cache.index, hashes: hash...hash) {
-                    await self.check(cache.key(key))
-                }
-            }
-            var cursor = self.state.withLock(\.sweepCursor)
-            for key in comparer.ownedKeys(upTo: sweepCount, from: &cursor) {
-                await self.check(key)
-            }
-            self.state.withLock {
-                $0.sweepCursor = cursor
-                $0.isRunning = false
-            }
-        }
+        let work = state.withLock { takeDueWork(from: &$0, now: now) }
+        guard let work else { return }
+        let task = cluster.tasks.start { await self.run(work) }
         if task == nil {
             state.withLock { $0.isRunning = false }
         }
     }
 
+    /// Returns the checks that are due and marks them as running, or returns `nil` if there is nothing to start.
+    private func takeDueWork(from state: inout State, now: UInt64) -> Work? {
+        guard !state.isRunning else { return nil }
+        var work = Work(suspects: Array(state.suspects.prefix { $0.dueAt <= now }))
+        state.suspects.removeFirst(work.suspects.count)
+
+        // Subtract with overflow, so that a round also starts if the clock has moved backwards.
+        let sinceLastRound = now &- state.lastRoundAt
+        var sweeps = false
+        if sinceLastRound >= UInt64(schedule.interval.millisecondsRoundedUp) {
+            state.lastRoundAt = now
+            // A hit on a derived value does not read its inputs. So an input cache uses half of each round for keys that were not read.
+            sweeps = dependencyNode.hasDependents
+            let sampleCount = sweeps ? schedule.keys / 2 : schedule.keys
+            work.sampledHashes = sampler.takeSample(of: sampleCount, from: &state.cursor)
+            work.sweepCount = sweeps ? schedule.keys - work.sampledHashes.count : 0
+        }
+
+        guard !work.suspects.isEmpty || !work.sampledHashes.isEmpty || sweeps else { return nil }
+        state.isRunning = true
+        return work
+    }
+
+    private func run(_ work: Work) async {
+        for suspect in work.suspects {
+            await confirm(suspect)
+        }
+        for hash in work.sampledHashes {
+            for key in store.cachedKeys(of: cache.index, hashes: hash...hash) {
+                await check(cache.key(key))
+            }
+        }
+        var cursor = state.withLock(\.sweepCursor)
+        for key in comparer.ownedKeys(upTo: work.sweepCount, from: &cursor) {
+            await check(key)
+        }
+        state.withLock { state in
+            state.sweepCursor = cursor
+            state.isRunning = false
+        }
+    }
+
+    /// Returns whether there is room for another suspect, and the key is not a suspect already.
+    private func canAddSuspect(_ key: HashedKey) -> Bool {
+        let suspects = state.withLock(\.suspects)
+        guard suspects.count < Self.keysMax else { return false }
+        guard !suspects.contains(where: { $0.key.hash == key.hash }) else { return false }
+        let retainedBytes = suspects.reduce(0) { $0 + ($1.source.bytes?.capacity ?? 0) }
+        return retainedBytes < Self.suspectBytesMax
+    }
+
+    /// Compares a key's entry with the source, and makes it a suspect if they differ.
     private func check(_ key: HashedKey) async {
         let placement = cluster.routing.digest
-        let suspects = state.withLock(\.suspects)
-        guard suspects.count < Self.keysMax, !suspects.contains(where: { $0.key.hash == key.hash }),
-            suspects.reduce(0, { $0 + ($1.source.bytes?.capacity ?? 0) }) < Self.suspectBytesMax,
-            let entry = await comparer.ownedEntry(key), let source = try? await comparer.readSource(key)
-        else { return }
+        guard canAddSuspect(key) else { return }
+        guard let entry = await comparer.ownedEntry(key) else { return }
+        guard let source = try? await comparer.readSource(key) else { return }
+
         statistics.counters.add(.audits)
         let now = cluster.milliseconds
         updateSummary(now: now) { $0.checked += 1 }
@@ -156,15 +190,23 @@ package final class Auditor: Sendable {
         }
     }
 
+    /// Returns the suspect's entry, unless it or the placement has changed. Invalidations can be delayed by a change of membership, so the
+    /// grace period counts only if there was none.
+    private func unchangedEntry(of suspect: Suspect) async -> AuditedEntry? {
+        guard let entry = await comparer.ownedEntry(suspect.key) else { return nil }
+        guard entry.stamp == suspect.stamp, cluster.routing.digest == suspect.placement else { return nil }
+        return entry
+    }
+
+    /// Loads a suspect's key again, and then removes the entry, schedules another load, or drops the suspicion.
     private func confirm(_ suspect: Suspect) async {
         let key = suspect.key
-        // Invalidations can be delayed by a change of membership, so the grace period counts only if there was none.
-        func unchangedEntry() async -> AuditedEntry? {
-            await comparer.ownedEntry(key).flatMap { $0.stamp == suspect.stamp && cluster.routing.digest == suspect.placement ? $0 : nil }
-        }
-        guard let entry = await unchangedEntry(), let source = try? await comparer.readSource(key), comparer.differs(entry, from: source),
-            await unchangedEntry() != nil
-        else { return }
+        guard let entry = await unchangedEntry(of: suspect) else { return }
+        guard let source = try? await comparer.readSource(key) else { return }
+        guard comparer.differs(entry, from: source) else { return }
+        // The entry may have been invalidated during the load.
+        guard await unchangedEntry(of: suspect) != nil else { return }
+
         if !comparer.differs(suspect.source, from: source) {
             await removeStale(entry, of: key)
         } else if suspect.retriesLeft > 0 {
@@ -193,9 +235,9 @@ package final class Auditor: Sendable {
     private func removeStale(_ entry: AuditedEntry, of key: HashedKey) async {
         let age = cluster.ageMilliseconds(of: entry.stamp)
         await invalidator.invalidate(key.bytes)
-        updateSummary(now: cluster.milliseconds) {
-            $0.stale = $0.stale + 1
-            $0.oldestMilliseconds = max($0.oldestMilliseconds, age)
+        updateSummary(now: cluster.milliseconds) { summary in
+            summary.stale += 1
+            summary.oldestMilliseconds = max(summary.oldestMilliseconds, age)
         }
         cluster.logger.warning(
             "Audit removed a cached value that differed from the data source; invalidate the key wherever its data changes",

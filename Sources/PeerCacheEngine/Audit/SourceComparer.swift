@@ -1,5 +1,8 @@
 /// Compares cached entries with the data source, for the ``Auditor`` and for the test kit.
 package final class SourceComparer: Sendable {
+    /// About how many of the store's entries one call of `ownedKeys` may visit.
+    private static let visitedEntriesMax = 65_536.0
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let store: ByteStore
@@ -37,7 +40,8 @@ package final class SourceComparer: Sendable {
         guard cluster.routing.isOwned(key.hash), !pendingRemovals.covers(key, of: cache) else { return nil }
         // The owner of a key in a strict cache may have missed a write, so ask a quorum.
         if cache.isStrict {
-            return (try? await consistency.readCached(key)).map { AuditedEntry(bytes: $0.bytes, stamp: $0.stamp) }
+            guard let found = try? await consistency.readCached(key) else { return nil }
+            return AuditedEntry(bytes: found.bytes, stamp: found.stamp)
         }
         guard replicator.isServing(key.hash) else { return nil }
         if let found = entries.storedValue(key) {
@@ -48,17 +52,26 @@ package final class SourceComparer: Sendable {
     }
 
     /// Returns the next stored keys that this peer owns, in the order of their hashes, and advances `cursor` past them. The cursor wraps
-    /// around. A call visits about 65,536 of the store's entries at most, so it may return fewer keys even if there are more.
+    /// around. A call visits a limited number of the store's entries, so it may return fewer keys even if there are more.
     func ownedKeys(upTo count: Int, from cursor: inout UInt32) -> [HashedKey] {
         guard count > 0 else { return [] }
-        let own = store.usage(of: cache.index)
-        let all = store.memory
-        let share = min(1, Double(count * cache.copies) / Double(own.entries + 1), 65_536 / Double(all.entries + all.tombstones + 1))
-        let last = UInt32(clamping: UInt64(cursor) + UInt64(share * Double(UInt32.max)))
+        // Estimate the share of the hash space that holds `count` owned keys, and the share that may be visited.
+        let usage = store.usage(of: cache.index)
+        let memory = store.memory
+        let neededShare = Double(count * cache.copies) / Double(usage.entries + 1)
+        let allowedShare = Self.visitedEntriesMax / Double(memory.entries + memory.tombstones + 1)
+        let share = min(1, neededShare, allowedShare)
+        let hashCount = UInt64(share * Double(UInt32.max))
+        var lastHash = UInt32(clamping: UInt64(cursor) + hashCount)
+
         let routing = cluster.routing
-        let owned = store.cachedKeys(of: cache.index, hashes: cursor...last).map(cache.key).filter { routing.isOwned($0.hash) }
-        let keys = Array(owned.sorted { $0.hash < $1.hash }.prefix(count))
-        cursor = (owned.count > count ? UInt32(keys[count - 1].hash >> 32) : last) &+ 1
+        let stored = store.cachedKeys(of: cache.index, hashes: cursor...lastHash).map(cache.key)
+        let owned = stored.filter { routing.isOwned($0.hash) }.sorted { $0.hash < $1.hash }
+        let keys = Array(owned.prefix(count))
+        if owned.count > count {
+            lastHash = UInt32(keys[count - 1].hash >> 32)
+        }
+        cursor = lastHash &+ 1
         return keys
     }
 
@@ -92,9 +105,10 @@ package final class SourceComparer: Sendable {
         guard let cached = entry.bytes, let current = source.bytes, cached != current else {
             return entry.bytes != source.bytes
         }
-        let versions = [cached, current].map { bytes in bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 } }
+        let cachedVersion = cached.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
+        let currentVersion = current.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
         // If the cached value has the higher version, the loader has read a database replica that lags.
-        if cache.types.isVersioned, versions[0] > versions[1] {
+        if cache.types.isVersioned, cachedVersion > currentVersion {
             return false
         }
         return cache.loader?.areEqual(cached, current) == false
@@ -103,12 +117,16 @@ package final class SourceComparer: Sendable {
     /// Runs the loader again, and returns whether it agrees with its `earlier` result and still differs from the entry. Call this some time
     /// after the earlier load. Otherwise, every value that contains the time of its load would be reported.
     package func isStale(_ entry: AuditedEntry, of key: HashedKey, earlier: AuditedEntry) async throws -> Bool {
-        try await readSource(key).map { !differs(earlier, from: $0) && differs(entry, from: $0) } ?? false
+        guard let source = try await readSource(key) else { return false }
+        return !differs(earlier, from: source) && differs(entry, from: source)
     }
 
     /// Formats a key for a report, unless the cache's keys are secret.
     package func describe(_ key: HashedKey) -> String {
-        (cache.keysAreSecret ? nil : cache.loader?.describeKey(key.bytes)) ?? KeyText(key.bytes, isSecret: cache.keysAreSecret).description
+        if !cache.keysAreSecret, let description = cache.loader?.describeKey(key.bytes) {
+            return description
+        }
+        return KeyText(key.bytes, isSecret: cache.keysAreSecret).description
     }
 }
 

@@ -6,6 +6,16 @@
 package final class DecodedSize: Sendable {
     /// The ratio of decoded to encoded size that is not charged.
     private static let allowedRatio = 2.0
+    /// Limits the factor, so that a charge always fits in an `Int`.
+    private static let factorMax = 1e6
+    /// The weight that the earlier samples keep when a new one is added.
+    private static let decay = 0.9
+    /// The most nested values that one sample examines.
+    private static let examinedValuesMax = 256
+    /// The number of elements from which a collection's size is extrapolated.
+    private static let examinedElementsMax = 4
+    /// Strings of up to this many bytes are stored inline.
+    private static let inlineStringBytesMax = 15
 
     private let isSampleDue = Atomic(true)
     /// The decaying sums of the sampled values' sizes.
@@ -15,15 +25,25 @@ package final class DecodedSize: Sendable {
 
     /// Returns the number of bytes to charge for a value.
     package func charge<Value>(for value: Value, encodedBytes: Int) -> Int {
+        // Load before exchanging, so that most calls do not write to the shared flag.
         if isSampleDue.load(ordering: .relaxed), isSampleDue.exchange(false, ordering: .relaxed) {
-            var budget = 256
-            let decoded = Double(MemoryLayout<Value>.stride) + Self.heapBytes(of: value, budget: &budget)
-            sums.withLock { sums in
-                sums = (0.9 * sums.encoded + Double(max(1, encodedBytes)), 0.9 * sums.decoded + decoded)
-                factor.store(min(max(1, sums.decoded / sums.encoded / Self.allowedRatio), 1e6).bitPattern, ordering: .relaxed)
-            }
+            sample(value, encodedBytes: encodedBytes)
         }
-        return Int(Double(encodedBytes) * Double(bitPattern: factor.load(ordering: .relaxed)))
+        let currentFactor = Double(bitPattern: factor.load(ordering: .relaxed))
+        return Int(Double(encodedBytes) * currentFactor)
+    }
+
+    /// Measures a value, and updates the factor.
+    private func sample<Value>(_ value: Value, encodedBytes: Int) {
+        var budget = Self.examinedValuesMax
+        let decodedBytes = Double(MemoryLayout<Value>.stride) + Self.heapBytes(of: value, budget: &budget)
+        sums.withLock { sums in
+            sums.encoded = Self.decay * sums.encoded + Double(max(1, encodedBytes))
+            sums.decoded = Self.decay * sums.decoded + decodedBytes
+            let ratio = sums.decoded / sums.encoded
+            let newFactor = min(max(1, ratio / Self.allowedRatio), Self.factorMax)
+            factor.store(newFactor.bitPattern, ordering: .relaxed)
+        }
     }
 
     /// Allows the next sample. Called every 100 ms.
@@ -39,9 +59,8 @@ package final class DecodedSize: Sendable {
     static func heapBytes(of value: Any, budget: inout Int) -> Double {
         guard budget > 0 else { return 0 }
         budget -= 1
-        // Strings of up to 15 bytes are stored inline.
         if let string = value as? String {
-            return string.utf8.count > 15 ? headerBytes + Double(string.utf8.count) : 0
+            return string.utf8.count > inlineStringBytesMax ? headerBytes + Double(string.utf8.count) : 0
         }
         if let buffer = value as? ByteBuffer {
             return 2 * headerBytes + Double(buffer.storageCapacity)
@@ -62,11 +81,13 @@ package final class DecodedSize: Sendable {
 
     /// Extrapolates from the first few elements.
     private static func heapBytes<Elements: Collection>(ofElements elements: Elements, occupancy: Double = 1, budget: inout Int) -> Double {
-        let sample = elements.prefix(4).map { heapBytes(of: $0, budget: &budget) }
+        let sample = elements.prefix(examinedElementsMax).map { heapBytes(of: $0, budget: &budget) }
         if sample.isEmpty {
             return 0
         }
-        let bytesPerElement = Double(MemoryLayout<Elements.Element>.stride) / occupancy + sample.reduce(0, +) / Double(sample.count)
+        let inlineBytes = Double(MemoryLayout<Elements.Element>.stride) / occupancy
+        let averageHeapBytes = sample.reduce(0, +) / Double(sample.count)
+        let bytesPerElement = inlineBytes + averageHeapBytes
         return headerBytes + Double(elements.count) * bytesPerElement
     }
 }

@@ -35,13 +35,13 @@ package final class NearCoherence: Sendable {
             self.number = Atomic(number)
         }
 
-        func next() -> UInt64 {
+        func nextNumber() -> UInt64 {
             number.wrappingAdd(1, ordering: .relaxed).newValue
         }
 
         /// Skips a sequence number, so that the reader detects a gap in the next message.
         func skip() {
-            _ = next()
+            _ = nextNumber()
             hasMissedInvalidation.store(true, ordering: .relaxed)
         }
     }
@@ -90,8 +90,8 @@ package final class NearCoherence: Sendable {
         let receiver = receiver(peer)
         let now = ClusterClock.coarseMilliseconds
         let until = now + max(nearMilliseconds, Self.renewableMilliseconds) + Self.transitMilliseconds
-        let displaced = shard(hash).directory.withLock {
-            $0.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until, now: now)
+        let displaced = shard(hash).directory.withLock { sharers in
+            sharers.recordSharers(hash, clock: stamp.clock, with: receiver.bit, until: until, now: now)
         }
         if let displaced {
             counters.add(.sharersDisplaced)
@@ -132,7 +132,9 @@ package final class NearCoherence: Sendable {
         if slots.isEmpty {
             return
         }
-        let entries = shards.flatMap { $0.directory.withLock { $0.removeEntries(in: slots, now: now) } }
+        let entries = shards.flatMap { shard in
+            shard.directory.withLock { $0.removeEntries(in: slots, now: now) }
+        }
         if entries.count > Self.repairedKeysMax {
             invalidateAll()
         } else {
@@ -141,7 +143,8 @@ package final class NearCoherence: Sendable {
     }
 
     private func invalidate(_ entry: SharerDirectory.EvictedEntry) {
-        sendInvalidation(entry.sharers, .key(hash: entry.hash, below: Stamp(clock: clock.nextReading(above: 0), origin: .max)))
+        let stamp = Stamp(clock: clock.nextReading(above: 0), origin: .max)
+        sendInvalidation(entry.sharers, .key(hash: entry.hash, below: stamp))
     }
 
     /// Invalidates the entries for slots that this peer has stopped serving, because another peer may now change their values.
@@ -168,20 +171,24 @@ package final class NearCoherence: Sendable {
         let number = receiver.number.load(ordering: .relaxed)
         return bulkInvalidations.withLock { log in
             // A position beyond the end comes from an earlier process with this peer's ID.
-            log.confirmation(after: max(position > log.position ? 0 : position, receiver.firstPosition), number: number)
+            let validPosition = position > log.position ? 0 : position
+            return log.confirmation(after: max(validPosition, receiver.firstPosition), number: number)
         }
     }
 
     /// Invalidates all near-cache entries that other peers have received from this peer.
     package func invalidateAll() {
-        for part in shards {
-            part.directory.withLock { $0.removeAll() }
+        for shard in shards {
+            shard.directory.withLock { $0.removeAll() }
         }
         sendInvalidation(.max, .everything)
     }
 
     private func sendInvalidation(_ sharers: UInt64, _ subject: WireInvalidation.Subject) {
-        for receiver in readers.withLock({ $0.byPeer.values.filter { $0.bit & sharers != 0 } }) {
+        let receivers = readers.withLock { readers in
+            readers.byPeer.values.filter { ($0.bit & sharers) != 0 }
+        }
+        for receiver in receivers {
             send(receiver, subject)
         }
     }
@@ -189,7 +196,7 @@ package final class NearCoherence: Sendable {
     private func send(_ receiver: Receiver, _ subject: WireInvalidation.Subject) {
         // The number is assigned under the connection's lock, so that invalidations are numbered in the order in which they are sent.
         let isSent = directory.connection(to: receiver.peer)?.post { _, frames in
-            frames.append(WireInvalidation(subject, number: receiver.next()))
+            frames.append(WireInvalidation(subject, number: receiver.nextNumber()))
         }
         if isSent == true {
             counters.add(.invalidationsSent)
@@ -217,7 +224,8 @@ package final class NearCoherence: Sendable {
     }
 
     private func shard(_ hash: UInt64) -> Shard {
-        shards[Int(truncatingIfNeeded: hash >> 32) & (Self.shardCount - 1)]
+        let upperHalf = Int(truncatingIfNeeded: hash >> 32)
+        return shards[upperHalf & (Self.shardCount - 1)]
     }
 
     // MARK: As reader
@@ -225,11 +233,11 @@ package final class NearCoherence: Sendable {
     /// Returns whether a response may be near-cached. The owner must allow that, and the owner's earlier invalidations must have arrived.
     func mayCache(_ number: UInt64, from owner: PeerID) -> Bool {
         guard number != 0 else { return false }
-        if receivedSequences.withLock({ $0[owner, default: InvalidationSequence()].recordResponse(number) }) {
-            return true
+        let isComplete = receivedSequences.withLock { $0[owner, default: InvalidationSequence()].recordResponse(number) }
+        if !isComplete {
+            foundGap(of: owner)
         }
-        foundGap(of: owner)
-        return false
+        return isComplete
     }
 
     func received(_ invalidation: WireInvalidation, from owner: PeerID) {
@@ -281,8 +289,8 @@ package final class NearCoherence: Sendable {
             view?.member(peer)?.status.isPresent != true && directory.connection(to: peer) == nil
         }
         let lagging = readers.withLock { receivers in
-            let lagging = receivers.byPeer.values.filter {
-                $0.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: $0.peer) != nil
+            let lagging = receivers.byPeer.values.filter { receiver in
+                receiver.hasMissedInvalidation.load(ordering: .relaxed) && directory.connection(to: receiver.peer) != nil
             }
             for peer in receivers.byPeer.keys where isGone(peer) {
                 receivers.byPeer[peer] = nil

@@ -42,10 +42,9 @@ package final class NearEntries: Sendable {
         token: NearStore.Token,
         isWrite: Bool
     ) {
-        let lifetime = min(
-            ttlMilliseconds ?? .max,
-            max(cache.nearMilliseconds, cache.renewsNearEntries ? NearCoherence.renewableMilliseconds : 0)
-        )
+        let renewableFor = cache.renewsNearEntries ? NearCoherence.renewableMilliseconds : 0
+        let longestLifetime = max(cache.nearMilliseconds, renewableFor)
+        let lifetime = min(ttlMilliseconds ?? .max, longestLifetime)
         key.withView { key in
             _ = near.insert(
                 object,

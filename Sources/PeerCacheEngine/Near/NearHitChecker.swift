@@ -16,10 +16,12 @@ final class NearHitChecker: Sendable {
 
     /// Counts the sampled keys, and asks their owners whether the checked hits were stale. Called every 100 ms.
     func compareSamples() {
-        guard let (samples, keys, weight) = nearCache.sampler.take(totalHits: statistics.counters.value(.nearHits)) else { return }
-        for key in keys {
-            statistics.hotKeys.add(HotKeys.Key(cache: cache.index, bytes: key), weight: weight)
+        guard let collected = nearCache.sampler.take(totalHits: statistics.counters.value(.nearHits)) else { return }
+        for key in collected.keys {
+            statistics.hotKeys.add(HotKeys.Key(cache: cache.index, bytes: key), weight: collected.weight)
         }
+
+        let samples = collected.checks
         if samples.isEmpty {
             return
         }

@@ -4,6 +4,12 @@
 /// `@unchecked Sendable` is safe because the referenced objects are thread-safe and live as long as that `UntypedCache`.
 @usableFromInline
 package struct NearReader: @unchecked Sendable {  // unchecked: see above
+    /// The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that are
+    /// this close to expiry are therefore checked against the precise clock.
+    private static var coarseClockMarginMilliseconds: UInt64 { 250 }
+    /// The golden ratio as a 64-bit fraction.
+    private static var goldenRatio: UInt64 { 0x9E37_79B9_7F4A_7C15 }
+
     private let store: Unmanaged<NearStore>
     private let counters: Unmanaged<StripedCounters<CacheCounter>.Storage>
     private let secret: UnsafeRawPointer
@@ -31,7 +37,7 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     @usableFromInline
     package struct Hit {
         @usableFromInline package let object: UnsafeRawPointer
-        fileprivate let line: NearReaders.ReaderSlot?
+        fileprivate let readerSlot: NearReaders.ReaderSlot?
     }
 
     /// Returns the key's near-cache entry, or `nil` on a miss. Copy the value and call ``leave(_:)`` immediately, without suspending or
@@ -43,19 +49,24 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
 
     @inline(__always)
     private func enter(_ key: UnsafeRawBufferPointer, mayExtend: Bool) -> Hit? {
-        // The coarse clock lags by one system timer tick, which is a few milliseconds, or more if the machine has stalled. Entries that
-        // are close to expiry are therefore checked against the precise clock.
         let now = ClusterClock.coarseMilliseconds
         let hash = HashSecret.hash(key, secretAt: secret)
         guard let entry = store._withUnsafeGuaranteedRef({ $0.enter(hash: hash, cache: cache, key: key) }) else { return nil }
-        let hit = Hit(object: entry.object, line: entry.readerSlot)
+        let hit = Hit(object: entry.object, readerSlot: entry.readerSlot)
         let hasRemovedTag = Unmanaged<NearObject>.fromOpaque(hit.object)._withUnsafeGuaranteedRef { $0.tags?.isCurrent() == false }
-        if hasRemovedTag || entry.expires <= now &+ 250 && entry.expires <= ClusterClock.monotonicMilliseconds {
+        if hasRemovedTag {
             leave(hit)
-            return mayExtend && !hasRemovedTag ? extendAndEnter(KeyView(bytes: key, hash: hash)) : nil
+            return nil
         }
+        let mayHaveExpired = entry.expires <= now &+ Self.coarseClockMarginMilliseconds
+        if mayHaveExpired, entry.expires <= ClusterClock.monotonicMilliseconds {
+            leave(hit)
+            return mayExtend ? extendAndEnter(KeyView(bytes: key, hash: hash)) : nil
+        }
+
         // Multiply by the golden ratio to scramble the count. If a batch is read repeatedly, every nth hit could be the same key.
-        let scrambled = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) } &* 0x9E37_79B9_7F4A_7C15
+        let hitCount = counters._withUnsafeGuaranteedRef { $0.add(.nearHits, 1) }
+        let scrambled = hitCount &* Self.goldenRatio
         if scrambled <= sampleThreshold {
             nearCache._withUnsafeGuaranteedRef { $0.sampler.record(key, clock: entry.clock, scrambled) }
         }
@@ -65,12 +76,13 @@ package struct NearReader: @unchecked Sendable {  // unchecked: see above
     /// Extends an expired entry, and looks it up again. The second lookup notices an invalidation that has arrived in the meantime.
     @inline(never)
     private func extendAndEnter(_ key: KeyView) -> Hit? {
-        nearCache._withUnsafeGuaranteedRef { $0.extend(key) } ? enter(key.bytes, mayExtend: false) : nil
+        let isExtended = nearCache._withUnsafeGuaranteedRef { $0.extend(key) }
+        return isExtended ? enter(key.bytes, mayExtend: false) : nil
     }
 
     @usableFromInline
     @inline(never)
     package func leave(_ hit: Hit) {
-        store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.line) }
+        store._withUnsafeGuaranteedRef { $0.leave(hit.object, readerSlot: hit.readerSlot) }
     }
 }

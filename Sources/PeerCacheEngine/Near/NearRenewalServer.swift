@@ -9,14 +9,17 @@ struct NearRenewalServer: Sendable {
         let reply = message.reply
         let reader = reply.connection.peer
         guard let renewal = try? NearRenewal(message.body) else {
-            return reply.reject(.malformed)
+            reply.reject(.malformed)
+            return
         }
         countReads(renewal.reads, of: reader)
         // Use the shorter lease that applies to writes. Once that has lapsed, another peer may have replaced this one and changed values.
         guard lease.allowsWrites else {
-            return reply.send(cluster.notOwner)
+            reply.send(cluster.notOwner)
+            return
         }
-        reply.send(.body(ByteBuffer(bytes: coherence.confirmation(for: reader, after: renewal.position).bytes)))
+        let confirmation = coherence.confirmation(for: reader, after: renewal.position)
+        reply.send(.body(ByteBuffer(bytes: confirmation.bytes)))
     }
 
     /// Treats a peer's near-cache hits like reads of the stored values, which protects those values from eviction and refreshes them.
@@ -25,9 +28,9 @@ struct NearRenewalServer: Sendable {
     /// stored and replicated before the entry expires.
     func countReads(_ reads: [NearRenewal.Reads], of reader: PeerID) {
         let routing = cluster.routing
-        for reads in reads {
-            guard let cache = reads.cache.withUnsafeBytes({ caches[$0] }) else { continue }
-            reads.forEach { key, clock in
+        for cacheReads in reads {
+            guard let cache = cacheReads.cache.withUnsafeBytes({ caches[$0] }) else { continue }
+            cacheReads.forEach { key, clock in
                 let key = KeyView(bytes: key, hash: cache.descriptor.secret.hash(key))
                 if cache.descriptor.renewsNearEntries, cache.owner.touch(key, routing)?.clock == clock {
                     coherence.keepTracking(key.hash)

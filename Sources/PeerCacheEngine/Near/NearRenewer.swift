@@ -4,6 +4,12 @@
 /// entry has expired extends it, and is reported to the owner with the next renewal. The owner thus sees about one read per key and
 /// `nearFor`, as it would if the entry were fetched again. ``NearRenewalServer`` is the owner's side.
 package final class NearRenewer: Sendable {
+    /// With three renewals per `nearFor`, one can fail without any entry expiring.
+    private static let renewalsPerLifetime: UInt64 = 3
+    /// A longer `nearFor` does not make renewals any rarer.
+    private static let lifetimeMillisecondsMax: UInt64 = 900
+    private static let halfTickMilliseconds: UInt64 = 50
+
     private let cluster: Cluster
     private let caches: CacheRegistry
     private let coherence: NearCoherence
@@ -40,18 +46,16 @@ package final class NearRenewer: Sendable {
         if leases.withLock({ $0.isEmpty }) {
             return
         }
-        // With three renewals per `nearFor`, one can fail without any entry expiring. The interval is shortened by half a tick, so that a
-        // tick that comes slightly early does not delay the renewal until the next one.
-        let nearFor = caches.all.filter(\.descriptor.renewsNearEntries).reduce(900) { min($0, $1.descriptor.nearMilliseconds) }
+        let interval = renewalIntervalMilliseconds()
         let routing = cluster.routing
         let now = ClusterClock.monotonicMilliseconds
-        let interval = max(nearFor / 3, 50) - 50
         let due = leases.withLock { leases in
             for owner in leases.keys where routing.placement.index(of: owner) == nil {
                 leases[owner] = nil
             }
-            return routing.placement.members.compactMap { member in
-                leases[member.id]?.beginRenewal(now: now, interval: interval).map { (owner: member.id, renewal: $0) }
+            return routing.placement.members.compactMap { member -> (owner: PeerID, renewal: NearRenewal)? in
+                guard let renewal = leases[member.id]?.beginRenewal(now: now, interval: interval) else { return nil }
+                return (member.id, renewal)
             }
         }
         for (owner, renewal) in due {
@@ -65,25 +69,47 @@ package final class NearRenewer: Sendable {
         }
     }
 
+    private func renewalIntervalMilliseconds() -> UInt64 {
+        var shortestLifetime = Self.lifetimeMillisecondsMax
+        for cache in caches.all where cache.descriptor.renewsNearEntries {
+            shortestLifetime = min(shortestLifetime, cache.descriptor.nearMilliseconds)
+        }
+        let interval = shortestLifetime / Self.renewalsPerLifetime
+        // Subtract half a tick, so that a tick that comes slightly early does not delay the renewal until the next one.
+        return interval - min(interval, Self.halfTickMilliseconds)
+    }
+
     private func send(_ renewal: NearRenewal, to owner: PeerID) {
         guard let connection = cluster.directory.connection(to: owner) else {
-            return finish(.failed, of: owner)
+            finish(.failed, of: owner)
+            return
         }
         cluster.counters.add(.nearRenewals)
         let deadline = cluster.makeDeadline().nanoseconds
         connection.call(Message(.renewNear, body: renewal.bytes), until: deadline) { [weak self] response in
-            guard let self else { return }
-            guard case .body(let body) = response, let confirmation = body.withUnsafeReadableBytes({ try? NearConfirmation($0) }) else {
-                return finish(.failed, of: owner)
-            }
-            let complete = { @Sendable in self.finish(self.apply(confirmation, from: owner), of: owner) }
-            // Removing tags may have to wait for a sweep of the store, so it must not run on the event loop.
-            if confirmation.removals.isEmpty {
-                complete()
-            } else if cluster.tasks.start({ complete() }) == nil {
-                finish(.failed, of: owner)
-            }
+            self?.received(response, from: owner)
         }
+    }
+
+    private func received(_ response: Response, from owner: PeerID) {
+        guard case .body(let body) = response, let confirmation = body.withUnsafeReadableBytes({ try? NearConfirmation($0) }) else {
+            finish(.failed, of: owner)
+            return
+        }
+        if confirmation.removals.isEmpty {
+            complete(with: confirmation, from: owner)
+            return
+        }
+        // Removing tags may have to wait for a sweep of the store, so it must not run on the event loop.
+        let task = cluster.tasks.start { self.complete(with: confirmation, from: owner) }
+        if task == nil {
+            finish(.failed, of: owner)
+        }
+    }
+
+    private func complete(with confirmation: NearConfirmation, from owner: PeerID) {
+        let outcome = apply(confirmation, from: owner)
+        finish(outcome, of: owner)
     }
 
     /// Invalidates all entries that the confirmation shows to be possibly stale.
@@ -97,8 +123,8 @@ package final class NearRenewer: Sendable {
         }
         for removals in confirmation.removals {
             guard let cache = removals.cache.withUnsafeBytes({ caches[$0] }) else { continue }
-            let latest = Stamp(clock: removals.tags.reduce(removals.clearedThrough) { max($0, $1.clock) }, origin: 0)
-            guard cluster.clock.accepts(latest) else { return .failed }
+            let latestClock = removals.tags.reduce(removals.clearedThrough) { max($0, $1.clock) }
+            guard cluster.clock.accepts(Stamp(clock: latestClock, origin: 0)) else { return .failed }
             coherence.near.raiseClearWatermark(cache.index.value, to: Stamp(clock: removals.clearedThrough, origin: 0))
             if !removals.tags.isEmpty {
                 removeTags(removals.tags, in: cache)

@@ -11,9 +11,20 @@ final class NearSampler: Sendable {
 
     struct Sample: Sendable {
         var key: [UInt8]
-        /// `clock` is the hybrid clock reading in the near-cache entry's stamp. `hitClock` is the reading at the time of the hit.
+        /// The hybrid clock reading in the near-cache entry's stamp.
         var clock: UInt64
+        /// The hybrid clock reading at the time of the hit.
         var hitClock: UInt64
+    }
+
+    /// The samples of one tick.
+    struct Collected {
+        /// The hits to check for staleness.
+        let checks: [Sample]
+        /// The keys to count as read.
+        let keys: [[UInt8]]
+        /// The number of hits that each of the `keys` stands for.
+        let weight: Double
     }
 
     private struct State {
@@ -38,11 +49,16 @@ final class NearSampler: Sendable {
     init(clock: ClusterClock, interval: Int) {
         let interval = UInt64(clamping: interval)
         clusterClock = clock
-        checkThreshold = interval == 0 ? 0 : UInt64.max >> (UInt64.bitWidth - (interval - 1).leadingZeroBitCount)
-        threshold = interval == 0 ? 0 : max(checkThreshold, .max / HotKeys.sampling)
-        if interval > 0 {
-            state.withLock { $0.keys.reserveCapacity(Self.keyBytesMax) }
+        guard interval > 0 else {
+            checkThreshold = 0
+            threshold = 0
+            return
         }
+        // The interval is rounded up to a power of two.
+        let intervalBits = UInt64.bitWidth - (interval - 1).leadingZeroBitCount
+        checkThreshold = UInt64.max >> intervalBits
+        threshold = max(checkThreshold, .max / HotKeys.sampling)
+        state.withLock { $0.keys.reserveCapacity(Self.keyBytesMax) }
     }
 
     /// Records a sampled hit. Only a staleness check allocates, which is acceptable because few hits are checked.
@@ -51,7 +67,8 @@ final class NearSampler: Sendable {
         let isChecked = scrambledCount <= checkThreshold
         guard isChecked || needsKeys.load(ordering: .relaxed) else { return }
         _ = state.withLockIfAvailable { state in
-            if state.keyCount < Self.waitingMax, state.keys.count + WireKeys.lengthBytes + key.count <= Self.keyBytesMax {
+            let bytesWithKey = state.keys.count + WireKeys.lengthBytes + key.count
+            if state.keyCount < Self.waitingMax, bytesWithKey <= Self.keyBytesMax {
                 WireKeys.append(key, to: &state.keys)
                 state.keyCount += 1
             } else {
@@ -62,18 +79,21 @@ final class NearSampler: Sendable {
         }
     }
 
-    /// Returns the samples since the last call, and the number of hits that each of the `keys` stands for.
-    func take(totalHits: @autoclosure () -> UInt64) -> (checks: [Sample], keys: [[UInt8]], weight: Double)? {
+    /// Returns the samples since the last call, or `nil` if there are none.
+    func take(totalHits: @autoclosure () -> UInt64) -> Collected? {
         state.withLock { state in
             if state.keys.isEmpty {
                 return nil
             }
-            let keys = state.keys.withUnsafeBytes { WireKeys($0)?.map { Array($0) } ?? [] }
+            let keys = state.keys.withUnsafeBytes { bytes in WireKeys(bytes)?.map { Array($0) } ?? [] }
             let countedHits = exchange(&state.countedHits, with: totalHits())
             state.keys.removeAll(keepingCapacity: true)
             state.keyCount = 0
             needsKeys.store(true, ordering: .relaxed)
-            return (exchange(&state.checks, with: []), keys, Double(state.countedHits &- countedHits) / Double(keys.count))
+
+            let checks = exchange(&state.checks, with: [])
+            let newHits = state.countedHits &- countedHits
+            return Collected(checks: checks, keys: keys, weight: Double(newHits) / Double(keys.count))
         }
     }
 }

@@ -20,7 +20,8 @@ final class NearSharing: Sendable {
         guard cache.usesNear else { return 0 }
         // Register first. If this peer loses the slot after the check below, the reader's next renewal then reports the loss.
         let number = coherence.registerReader(hash, stamp, with: other, nearMilliseconds: cache.nearMilliseconds)
-        return cache.isStrict || replicator.isServing(hash) ? number : 0
+        guard cache.isStrict || replicator.isServing(hash) else { return 0 }
+        return number
     }
 
     /// Like ``CacheEntries/visitStored(_:upTo:orExpired:withTags:_:)``, but for a response to another peer. `body` also receives the
@@ -35,7 +36,7 @@ final class NearSharing: Sendable {
         withTags: Bool = false,
         _ body: (EntryInfo, RawSpan, UInt64) -> Void
     ) -> Bool {
-        var registration: (stamp: Stamp, near: UInt64)?
+        var registration: (stamp: Stamp, number: UInt64)?
         // Register the reader before reading the value, so that any later write sends the reader an invalidation. No lock covers both
         // steps, so a write can come in between. In that case the stamps differ, and the value must not be near-cached.
         if let reader, let info = entries.storedInfo(key), !info.isTombstone, info.valueBytes <= limit {
@@ -48,7 +49,11 @@ final class NearSharing: Sendable {
             upTo: limit,
             withTags: withTags
         ) { info, value in
-            body(info, value, registration?.stamp == info.stamp ? registration?.near ?? 0 : 0)
+            var number: UInt64 = 0
+            if let registration, registration.stamp == info.stamp {
+                number = registration.number
+            }
+            body(info, value, number)
         }
     }
 
