@@ -62,309 +62,55 @@ package final class UntypedCache: Sendable {
     var queues: [any WaitQueue] { [keyLoader.loads, fallbackLoader.fallbackLoads, owner.updateQueue] }
 
     init(_ definition: CacheDefinition, services: PeerServices) {
-        cluster = services.cluster
-        descriptor = CacheDescriptor(definition, requestTimeout: cluster.requestTimeout)
         votes = definition.votes
-        let dependencyNode = services.dependencies.node(definition.name)
-        let auditSchedule = definition.loader == nil ? nil : definition.options.auditSchedule
-        let auditSampler = auditSchedule == nil ? nil : AuditSampler()
 
-        // Local state
-        entries = CacheEntries(cluster: cluster, cache: descriptor, store: services.store)
-        statistics = CacheStatistics(
-            cluster: cluster,
-            cache: descriptor,
-            hotKeys: services.hotKeys,
-            lostSlots: services.lostSlots,
-            metrics: definition.metrics,
-            auditSampler: auditSampler,
-            entries: entries
-        )
-        nearCache = NearEntries(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            near: services.coherence.near,
-            coherence: services.coherence,
-            nearRenewer: services.nearRenewer
-        )
-        let sharing = NearSharing(
-            cache: descriptor,
-            store: services.store,
-            coherence: services.coherence,
-            replicator: services.replicator,
-            entries: entries
-        )
-        hitChecker = NearHitChecker(cluster: cluster, cache: descriptor, entries: entries, statistics: statistics, nearCache: nearCache)
-        inputs = InputTracker(cluster: cluster, cache: descriptor, dependencyNode: dependencyNode, entries: entries)
-        fences = InvalidationFences(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            pendingRemovals: services.pendingRemovals,
-            dependencyNode: dependencyNode
-        )
-        bulkRemover = BulkRemover(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            near: services.coherence.near,
-            coherence: services.coherence,
-            pendingRemovals: services.pendingRemovals,
-            tagForwarder: services.tagForwarder,
-            backingStore: definition.backingStore
-        )
-        derivedValues = DerivedValueRemover(
-            cluster: cluster,
-            cache: descriptor,
-            dependencies: services.dependencies,
-            dependencyNode: dependencyNode
-        )
-        let local = LocalComponents(
-            cluster: cluster,
-            cache: descriptor,
-            entries: entries,
-            statistics: statistics,
-            nearCache: nearCache,
-            inputs: inputs
-        )
+        let localLayer = LocalLayer(definition, services: services)
+        cluster = localLayer.cluster
+        descriptor = localLayer.descriptor
+        entries = localLayer.entries
+        statistics = localLayer.statistics
+        nearCache = localLayer.nearCache
+        hitChecker = localLayer.hitChecker
+        inputs = localLayer.inputs
+        fences = localLayer.fences
+        bulkRemover = localLayer.bulkRemover
+        derivedValues = localLayer.derivedValues
 
-        // Loader
-        let loads = SingleFlight(cache: descriptor, services: services, counters: statistics.counters)
-        let fallbackLoads = SingleFlight(cache: descriptor, services: services, counters: statistics.counters)
-        replicaWriter = ReplicaWriter(cluster: cluster, cache: descriptor, replicator: services.replicator, writes: services.writes)
-        sourceLoader = SourceLoader(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            dependencyNode: dependencyNode,
-            loads: loads,
-            entries: entries,
-            statistics: statistics,
-            inputs: inputs
-        )
-        let primaryResolver = PrimaryBackupResolver(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            backingStore: definition.backingStore,
-            loads: loads,
-            entries: entries,
-            statistics: statistics,
-            nearCache: nearCache,
-            replicaWriter: replicaWriter,
-            sourceLoader: sourceLoader
-        )
-        let strictResolver = votes?.makeResolver(for: local, sourceLoader: sourceLoader)
-        resolver = strictResolver ?? primaryResolver
-        keyLoader = KeyLoader(
-            cluster: cluster,
-            cache: descriptor,
-            replicator: services.replicator,
-            dependencyNode: dependencyNode,
-            loads: loads,
-            entries: entries,
-            statistics: statistics,
-            inputs: inputs,
-            fences: fences,
-            resolver: resolver
-        )
-        fallbackLoader = FallbackLoader(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            pendingRemovals: services.pendingRemovals,
-            dependencyNode: dependencyNode,
-            fallbackLoads: fallbackLoads,
-            statistics: statistics,
-            inputs: inputs,
-            fences: fences,
-            sourceLoader: sourceLoader
-        )
+        let loaderLayer = LoaderLayer(definition, services: services, local: localLayer)
+        replicaWriter = loaderLayer.replicaWriter
+        sourceLoader = loaderLayer.sourceLoader
+        resolver = loaderLayer.resolver
+        keyLoader = loaderLayer.keyLoader
+        fallbackLoader = loaderLayer.fallbackLoader
 
-        // Owner
-        owner = KeyOwner(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            writes: services.writes,
-            backingStore: definition.backingStore,
-            observers: definition.observers,
-            entries: entries,
-            statistics: statistics,
-            nearCache: nearCache,
-            replicaWriter: replicaWriter,
-            primaryResolver: primaryResolver,
-            keyLoader: keyLoader
-        )
-        responder = CacheResponder(
-            cluster: cluster,
-            replicator: services.replicator,
-            entries: entries,
-            statistics: statistics,
-            sharing: sharing,
-            resolver: resolver,
-            keyLoader: keyLoader
-        )
-        loadServer = LoadServer(cluster: cluster, cache: descriptor, statistics: statistics, keyLoader: keyLoader, responder: responder)
-        replicaServer = ReplicaServer(
-            cluster: cluster,
-            cache: descriptor,
-            coherence: services.coherence,
-            observers: definition.observers,
-            entries: entries,
-            statistics: statistics,
-            nearCache: nearCache,
-            primaryResolver: primaryResolver,
-            responder: responder
-        )
-        ownerServer = OwnerServer(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            writes: services.writes,
-            backingStore: definition.backingStore,
-            entries: entries,
-            statistics: statistics,
-            sharing: sharing,
-            keyLoader: keyLoader,
-            keyOwner: owner,
-            responder: responder
-        )
+        let ownerLayer = OwnerLayer(definition, services: services, local: localLayer, loader: loaderLayer)
+        owner = ownerLayer.owner
+        responder = ownerLayer.responder
+        loadServer = ownerLayer.loadServer
+        replicaServer = ownerLayer.replicaServer
+        ownerServer = ownerLayer.ownerServer
 
-        // Client
-        preconditions = CallPreconditions(cluster: cluster, cache: descriptor)
-        primaryBackup = PrimaryBackupCache(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            coherence: services.coherence,
-            replicator: services.replicator,
-            writes: services.writes,
-            entries: entries,
-            statistics: statistics,
-            nearCache: nearCache,
-            inputs: inputs,
-            primaryResolver: primaryResolver,
-            keyLoader: keyLoader,
-            fallbackLoader: fallbackLoader,
-            keyOwner: owner
+        let clientLayer = ClientLayer(definition, services: services, local: localLayer, loader: loaderLayer, owner: ownerLayer)
+        preconditions = clientLayer.preconditions
+        primaryBackup = clientLayer.primaryBackup
+        consistency = clientLayer.consistency
+        leaseHolder = clientLayer.leaseHolder
+        fencedReader = clientLayer.fencedReader
+        inputRenewer = clientLayer.inputRenewer
+        client = clientLayer.client
+
+        let maintenanceLayer = MaintenanceLayer(
+            definition,
+            services: services,
+            local: localLayer,
+            loader: loaderLayer,
+            owner: ownerLayer,
+            client: clientLayer
         )
-        if let votes {
-            consistency = votes.makeConsistency(for: local, keyLoader: keyLoader, fallbackLoader: fallbackLoader)
-        } else {
-            consistency = primaryBackup
-        }
-        leaseHolder = LeaseHolder(
-            cluster: cluster,
-            cache: descriptor,
-            pendingRemovals: services.pendingRemovals,
-            entries: entries,
-            fences: fences,
-            keyLoader: keyLoader,
-            fallbackLoader: fallbackLoader,
-            consistency: consistency
-        )
-        fencedReader = FencedReader(
-            cluster: cluster,
-            cache: descriptor,
-            pendingRemovals: services.pendingRemovals,
-            statistics: statistics,
-            inputs: inputs,
-            fences: fences,
-            keyLoader: keyLoader,
-            fallbackLoader: fallbackLoader,
-            consistency: consistency,
-            leaseHolder: leaseHolder
-        )
-        inputRenewer = InputRenewer(
-            cluster: cluster,
-            cache: descriptor,
-            keyLoader: keyLoader,
-            leaseHolder: leaseHolder,
-            fencedReader: fencedReader
-        )
-        client = CacheClient(
-            cluster: cluster,
-            cache: descriptor,
-            pendingRemovals: services.pendingRemovals,
-            statistics: statistics,
-            preconditions: preconditions,
-            inputs: inputs,
-            fences: fences,
-            derivedValues: derivedValues,
-            fallbackLoader: fallbackLoader,
-            consistency: consistency,
-            leaseHolder: leaseHolder,
-            fencedReader: fencedReader,
-            inputRenewer: inputRenewer
-        )
-        batchWriter = BatchWriter(
-            cluster: cluster,
-            cache: descriptor,
-            replicator: services.replicator,
-            writes: services.writes,
-            pendingRemovals: services.pendingRemovals,
-            statistics: statistics,
-            nearCache: nearCache,
-            derivedValues: derivedValues,
-            keyOwner: owner,
-            primaryBackup: primaryBackup,
-            client: client
-        )
-        keyLister = KeyLister(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            votes: votes,
-            entries: entries,
-            consistency: consistency
-        )
-        invalidator = Invalidator(
-            cluster: cluster,
-            cache: descriptor,
-            replicator: services.replicator,
-            writes: services.writes,
-            pendingRemovals: services.pendingRemovals,
-            links: services.links,
-            observers: definition.observers,
-            entries: entries,
-            statistics: statistics,
-            preconditions: preconditions,
-            nearCache: nearCache,
-            bulkRemover: bulkRemover,
-            derivedValues: derivedValues,
-            client: client
-        )
-        comparer = SourceComparer(
-            cluster: cluster,
-            cache: descriptor,
-            store: services.store,
-            replicator: services.replicator,
-            pendingRemovals: services.pendingRemovals,
-            entries: entries,
-            inputs: inputs,
-            fallbackLoader: fallbackLoader,
-            consistency: consistency
-        )
-        if let auditSchedule, let auditSampler {
-            auditor = Auditor(
-                schedule: auditSchedule,
-                sampler: auditSampler,
-                cluster: cluster,
-                cache: descriptor,
-                store: services.store,
-                dependencyNode: dependencyNode,
-                statistics: statistics,
-                comparer: comparer,
-                invalidator: invalidator
-            )
-        } else {
-            auditor = nil
-        }
+        batchWriter = maintenanceLayer.batchWriter
+        keyLister = maintenanceLayer.keyLister
+        invalidator = maintenanceLayer.invalidator
+        comparer = maintenanceLayer.comparer
+        auditor = maintenanceLayer.auditor
     }
 }
