@@ -2,6 +2,30 @@
 ///
 /// No component refers back to the engine. Each receives its dependencies in its initializer.
 package final class Engine: Sendable {
+    /// The shares of a peer's memory budget that the engine's components get.
+    private struct MemoryShares {
+        private static let nearEntryBytesMin = 128
+        private static let nearEntriesMin = 16
+
+        let totalBytes: Int
+
+        // An eighth of the memory is split between the near cache and the sharer directory, which records which peers near-cache each key.
+        // The directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
+        var sharerBytes: Int { totalBytes / 64 }
+        var nearBytes: Int { totalBytes / 8 - sharerBytes }
+        var nearEntries: Int { max(Self.nearEntriesMin, nearBytes / Self.nearEntryBytesMin) }
+        var pendingRemovalBytes: Int { totalBytes / 16 }
+        var journalBytes: Int { totalBytes / 64 }
+    }
+
+    /// The limits for the cleanup that one tick does.
+    private enum TickLimits {
+        static let expiredEntries = 100_000
+        static let sweptBytes = 32 << 20
+        static let tagSweepWork = 500_000
+        static let nearEntries = 20_000
+    }
+
     package let cluster: Cluster
     package let store: ByteStore
     package let caches = CacheRegistry()
@@ -39,12 +63,11 @@ package final class Engine: Sendable {
         self.loadsMax = loadsMax
         loaders = TaskOwner(countMax: loadsMax)
         batches = TaskOwner(countMax: loadsMax)
-        // An eighth of the memory is split between the near cache and the sharer directory, which records which peers near-cache each key.
-        // The directory gets the smaller part, because it needs only 32 bytes to track a near-cache entry of a few hundred bytes.
-        let sharerBytes = memoryBytes / 64
-        let nearBytes = memoryBytes / 8 - sharerBytes
-        let near = NearStore(limits: .init(entriesMax: max(16, nearBytes / 128), costMax: nearBytes))
-        coherence = NearCoherence(near: near, cluster: cluster, bytesMax: sharerBytes)
+
+        let memory = MemoryShares(totalBytes: memoryBytes)
+        let near = NearStore(limits: .init(entriesMax: memory.nearEntries, costMax: memory.nearBytes))
+        coherence = NearCoherence(near: near, cluster: cluster, bytesMax: memory.sharerBytes)
+
         // The ownership lease lasts no longer than the time for which a member must be a suspect before it is declared dead.
         let lease = LeaseKeeper(
             cluster: cluster,
@@ -55,16 +78,19 @@ package final class Engine: Sendable {
         replicator = Replicator(cluster: cluster, store: store, caches: caches, lease: lease, coherence: coherence, configuration: replica)
         nearRenewals = NearRenewalServer(cluster: cluster, caches: caches, coherence: coherence, lease: lease)
         nearRenewer = NearRenewer(cluster: cluster, caches: caches, coherence: coherence, replicator: replicator, server: nearRenewals)
-        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memoryBytes / 16)
-        let copies = ReplicationTracker(cluster: cluster, replicator: replicator)
+
+        pendingRemovals = PendingRemovals(cluster: cluster, caches: caches, lease: lease, bytesMax: memory.pendingRemovalBytes)
+        let replication = ReplicationTracker(cluster: cluster, replicator: replicator)
         let journal = WriteJournal(
             cluster: cluster,
             lease: lease,
-            replication: copies,
+            replication: replication,
             pendingRemovals: pendingRemovals,
-            bytesMax: memoryBytes / 64
+            bytesMax: memory.journalBytes
         )
-        writes = WriteTracking(replication: copies, journal: journal, gate: PlacementGate(clock: cluster.clock, caches: caches))
+        let gate = PlacementGate(clock: cluster.clock, caches: caches)
+        writes = WriteTracking(replication: replication, journal: journal, gate: gate)
+
         links = CacheLinks(caches: caches, pendingRemovals: pendingRemovals)
         dependencies = DependencyGraph(cluster: cluster, caches: caches)
         tagForwarder = TagRemovalForwarder(cluster: cluster, store: store, caches: caches)
@@ -130,10 +156,10 @@ package final class Engine: Sendable {
     /// Does the periodic work that a peer needs even if it runs without a network.
     package func tickLocally() {
         let now = cluster.clock.tick()
-        _ = store.expire(now: now, entriesMax: 100_000)
-        _ = store.sweep(now: now, bytesMax: 32 << 20)
-        store.sweepRemovedTags(workMax: 500_000)
-        _ = coherence.near.sweep(nowMilliseconds: ClusterClock.monotonicMilliseconds, entriesMax: 20_000)
+        _ = store.expire(now: now, entriesMax: TickLimits.expiredEntries)
+        _ = store.sweep(now: now, bytesMax: TickLimits.sweptBytes)
+        store.sweepRemovedTags(workMax: TickLimits.tagSweepWork)
+        _ = coherence.near.sweep(nowMilliseconds: ClusterClock.monotonicMilliseconds, entriesMax: TickLimits.nearEntries)
 
         nearRenewer.tick()
         pendingRemovals.tick()

@@ -94,9 +94,11 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
     package func replaces(_ others: CacheTypes) -> Bool {
         // An announcement without options comes from an older peer, and must not erase the options that a newer peer has announced.
         if isHosted {
-            return others.isHosted && (!hasSameEncoding(as: others) || hostOptions != nil && hostOptions != others.hostOptions)
+            let hasNewOptions = hostOptions != nil && hostOptions != others.hostOptions
+            return others.isHosted && (!hasSameEncoding(as: others) || hasNewOptions)
         }
-        return self != .untyped && (others == .untyped || others.isHosted)
+        guard self != .untyped else { return false }
+        return others == .untyped || others.isHosted
     }
 
     /// Returns whether both caches store their keys and values in the same format.
@@ -109,6 +111,10 @@ package struct CacheTypes: Hashable, Sendable, CustomStringConvertible {
         if let hostedFingerprint {
             return hostedFingerprint
         }
-        return self == .untyped ? 0 : max(1, UInt32(truncatingIfNeeded: publicHash("\(key)\u{0}\(value)\u{0}\(codec)")))
+        if self == .untyped {
+            return 0
+        }
+        let hash = publicHash("\(key)\u{0}\(value)\u{0}\(codec)")
+        return max(1, UInt32(truncatingIfNeeded: hash))
     }
 }

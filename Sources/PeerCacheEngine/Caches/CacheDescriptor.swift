@@ -110,7 +110,9 @@ package final class CacheDescriptor: Sendable {
 
     /// Returns a tombstone to write in place of `value` if `value` cannot be stored. The tombstone removes the key's old entry.
     package func removal(by value: ByteBuffer) -> Content {
-        .tombstone(version: types.isVersioned ? value.withUnsafeReadableBytes { SourceVersion.read($0) } : nil)
+        guard types.isVersioned else { return .tombstone(version: nil) }
+        let version = value.withUnsafeReadableBytes { SourceVersion.read($0) }
+        return .tombstone(version: version)
     }
 
     /// Returns whether the sender of a request uses the same types for this cache.
@@ -121,7 +123,9 @@ package final class CacheDescriptor: Sendable {
 
     /// Returns the value's source version, or 0 if the cache is not versioned.
     package func version(of found: FoundValue) -> UInt64 {
-        types.isVersioned ? found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) } ?? 0 : 0
+        guard types.isVersioned else { return 0 }
+        let version = found.bytes.withUnsafeReadableBytes { SourceVersion.read($0) }
+        return version ?? 0
     }
 
     package func message(_ request: Request, key: [UInt8] = [], content: Content? = nil, body: [UInt8] = []) -> Message {

@@ -1,5 +1,8 @@
 /// Reads and writes one cache's entries in the local store. It is the lowest layer of the engine, and does not check who owns a key.
 package final class CacheEntries: Sendable {
+    /// How often to try to copy a large value that keeps being replaced by a larger one.
+    private static let copyAttemptsMax = 3
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     package let store: ByteStore
@@ -16,7 +19,11 @@ package final class CacheEntries: Sendable {
     /// Returns the TTL for a value that is stored now.
     /// - Parameter explicitTTL: The TTL that the call or the loader specified, or `nil` to use the cache's TTL with jitter.
     package func ttl(_ explicitTTL: Duration?, _ hash: UInt64) -> Duration? {
-        explicitTTL ?? cache.options.ttl.map { cache.jitter.shorten($0, hash: hash, clock: cluster.clock.reading()) }
+        if let explicitTTL {
+            return explicitTTL
+        }
+        guard let cacheTTL = cache.options.ttl else { return nil }
+        return cache.jitter.shorten(cacheTTL, hash: hash, clock: cluster.clock.reading())
     }
 
     /// Returns `now` plus the stale window. The store keeps a value until its stale window ends, so a lookup with this later time finds
@@ -51,14 +58,17 @@ package final class CacheEntries: Sendable {
                 }
                 content.withUnsafeBytes { content in
                     let (tags, value) = info.split(content)
-                    found = self.found(ByteBuffer(bytes: value), ValueTags(tags) ?? .empty, info)
+                    found = makeFoundValue(ByteBuffer(bytes: value), tags: ValueTags(tags) ?? .empty, info: info)
                 }
             }
         }
-        return largeByteCount > 0 ? storedLargeValue(key, byteCount: largeByteCount, orExpired: orExpired) : found
+        if largeByteCount > 0 {
+            return storedLargeValue(key, byteCount: largeByteCount, orExpired: orExpired)
+        }
+        return found
     }
 
-    private func found(_ bytes: ByteBuffer, _ tags: ValueTags, _ info: EntryInfo) -> FoundValue {
+    private func makeFoundValue(_ bytes: ByteBuffer, tags: ValueTags, info: EntryInfo) -> FoundValue {
         let left = millisecondsLeft(info)
         return FoundValue(bytes: bytes, stamp: info.stamp, ttlMilliseconds: left, source: .own, isExpired: left == 0, tags: tags)
     }
@@ -73,30 +83,22 @@ package final class CacheEntries: Sendable {
     func storedLargeValue(_ key: HashedKey, byteCount: Int, orExpired: Bool = false) -> FoundValue? {
         var byteCount = byteCount
         // Retry if a larger value replaces this one before it is copied.
-        for _ in 0..<3 {
+        for _ in 0..<Self.copyAttemptsMax {
             var bytes = ByteBuffer()
             var result = ReadResult.miss
             bytes.writeWithUnsafeMutableBytes(minimumWritableBytes: byteCount) { target in
                 let now = cluster.clock.tick()
-                result = key.withView {
-                    store.copy(
-                        cache.id(key.hash),
-                        $0.bytes.bytes,
-                        into: target,
-                        now: orExpired ? now : freshnessCutoff(at: now),
-                        withTags: true
-                    )
+                let cutoff = orExpired ? now : freshnessCutoff(at: now)
+                result = key.withView { view in
+                    store.copy(cache.id(key.hash), view.bytes.bytes, into: target, now: cutoff, withTags: true)
                 }
-                return if case .hit(let info) = result {
-                    info.tagBytes + info.valueBytes
-                } else {
-                    0
-                }
+                guard case .hit(let info) = result else { return 0 }
+                return info.tagBytes + info.valueBytes
             }
             switch result {
             case .hit(let info):
                 let tags = bytes.readSlice(length: info.tagBytes)?.withUnsafeReadableBytes { ValueTags($0) }
-                return found(bytes, tags ?? .empty, info)
+                return makeFoundValue(bytes, tags: tags ?? .empty, info: info)
             case .tooSmall(let info):
                 byteCount = info.tagBytes + info.valueBytes
             case .miss:
@@ -156,15 +158,18 @@ package final class CacheEntries: Sendable {
     /// - Parameter ttl: The value's TTL, measured from its stamp.
     @discardableResult
     func applyReplicated(_ found: FoundValue, as key: HashedKey, ttl: Duration?) -> Bool {
-        key.withView { key in
-            Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags).withView { apply($0, to: key, stamp: found.stamp) }
-        } == .stored
+        let content = Content.value(found.bytes, ttl: ttl, isFill: false, tags: found.tags)
+        let result = key.withView { key in
+            content.withView { content in apply(content, to: key, stamp: found.stamp) }
+        }
+        return result == .stored
     }
 
     /// Returns the value's full TTL, which is its age plus its remaining TTL.
     package func ttl(of found: FoundValue) -> Duration? {
         let age = cluster.ageMilliseconds(of: found.stamp)
-        return found.ttlMilliseconds.map { Duration(milliseconds: $0.addingReportingOverflow(age).partialValue) }
+        guard let remaining = found.ttlMilliseconds else { return nil }
+        return Duration(milliseconds: remaining &+ age)
     }
 
     /// Returns the content to store when the loader finds no value, or `nil` if nothing needs to be stored.
@@ -175,12 +180,14 @@ package final class CacheEntries: Sendable {
             return .absence(ttl: ttl)
         }
         // Write a tombstone only if a value is stored. Tombstones for all unknown keys would evict the tombstones of real removals.
-        return key.withView(storedInfo)?.isTombstone == false ? .tombstone() : nil
+        guard let info = key.withView(storedInfo), !info.isTombstone else { return nil }
+        return .tombstone()
     }
 
+    /// Returns whether the stored value has a higher source version than `loaded`.
     func isOutdated(_ loaded: FoundValue, _ key: HashedKey) -> Bool {
         guard cache.types.isVersioned, let stored = storedValue(key, orExpired: true) else { return false }
-        return cache.version(of: stored) > loaded.bytes.withUnsafeReadableBytes { SourceVersion.read($0) ?? 0 }
+        return cache.version(of: stored) > cache.version(of: loaded)
     }
 
     /// Returns the cached absence or the value in the local store, even if the value has expired.
@@ -201,17 +208,16 @@ package final class CacheEntries: Sendable {
     /// shortened. Otherwise, near-cache entries and derived values would outlive the entry.
     package func adoptStoredTTL(_ loaded: inout FoundValue, of key: HashedKey) {
         guard cache.hasLaggingSource, loaded.isStored else { return }
-        let info = key.withView(storedInfo)
-        loaded.ttlMilliseconds =
-            if let info, info.stamp == loaded.stamp {
-                millisecondsLeft(info)
-            } else {
-                0
-            }
+        if let info = key.withView(storedInfo), info.stamp == loaded.stamp {
+            loaded.ttlMilliseconds = millisecondsLeft(info)
+        } else {
+            loaded.ttlMilliseconds = 0
+        }
     }
 
     /// Returns how and when the key's previous entry left the local store. This locks the store for a single lookup.
     func removalRecord(_ key: HashedKey) -> RemovalRecord? {
-        key.withView { store.lastRemoval(cache.id(key.hash), $0.bytes.bytes, now: freshnessCutoff(at: cluster.clock.tick())) }
+        let cutoff = freshnessCutoff(at: cluster.clock.tick())
+        return key.withView { store.lastRemoval(cache.id(key.hash), $0.bytes.bytes, now: cutoff) }
     }
 }

@@ -20,6 +20,18 @@ package final class CacheRegistry: Sendable {
             released.removeAll { !$0.isInUse }
             released += caches.map { ReleasedCache($0) }
         }
+
+        /// Adds a valid cache to the indices. It takes the place of an earlier cache with the same index in the store.
+        mutating func activate(_ cache: UntypedCache, named name: String) {
+            if let position = all.firstIndex(where: { $0.index == cache.index }) {
+                release([all[position]])
+                all[position] = cache
+            } else {
+                all.append(cache)
+            }
+            byIndex[cache.index] = cache
+            byHash[publicHash(name)] = cache
+        }
     }
 
     /// A running load or a waiting update retains its queue but not the cache, so each queue is tracked separately.
@@ -54,10 +66,14 @@ package final class CacheRegistry: Sendable {
     package var byIndex: [CacheIndex: UntypedCache] { state.withLock { $0.byIndex } }
     /// The valid caches, plus old caches that something still refers to. The application may keep a cache after it has
     /// released the peer, for example.
-    package var inUse: [UntypedCache] { state.withLock { $0.all + $0.released.compactMap(\.cache) } }
+    package var inUse: [UntypedCache] {
+        state.withLock { state in state.all + state.released.compactMap(\.cache) }
+    }
 
     /// The queues of the caches in use, plus those of replaced caches that still have running loads or waiting callers.
-    package var queuesInUse: [any WaitQueue] { state.withLock { $0.all.flatMap(\.queues) + $0.released.flatMap(\.queues) } }
+    package var queuesInUse: [any WaitQueue] {
+        state.withLock { state in state.all.flatMap(\.queues) + state.released.flatMap(\.queues) }
+    }
 
     /// The update queues among ``queuesInUse`` that belong to primary-backup caches.
     var primaryBackupUpdateQueues: [UpdateQueue] {
@@ -97,17 +113,23 @@ package final class CacheRegistry: Sendable {
     /// - Parameter make: Creates the cache while the registry is locked. It receives an error if an existing registration conflicts.
     package func register(_ name: String, types: CacheTypes, make: (EngineError?) -> UntypedCache) -> (cache: UntypedCache, isNew: Bool) {
         state.withLock { state in
-            let hasSameBytes = state.byName[name]?.descriptor.nameBytes.elementsEqual(name.utf8) ?? true
-            if let existing = state.byName[name], !hasSameBytes || !types.replaces(existing.descriptor.types) {
-                if hasSameBytes, existing.descriptor.types == types || types == .untyped {
-                    return (existing, false)
+            if let existing = state.byName[name] {
+                guard existing.descriptor.nameBytes.elementsEqual(name.utf8) else {
+                    let message =
+                        "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
+                    return (make(EngineError(.incompatibleCache, message)), false)
                 }
-                let message =
-                    hasSameBytes
-                    ? "Cache \"\(name)\" (\(types)) is already registered with different types (\(existing.descriptor.types)). Use another name."
-                    : "Cache \"\(name)\" is already registered under another Unicode form of the same name. Use the same form for both."
-                return (make(EngineError(.incompatibleCache, message)), false)
+                let existingTypes = existing.descriptor.types
+                if !types.replaces(existingTypes) {
+                    if existingTypes == types || types == .untyped {
+                        return (existing, false)
+                    }
+                    let message =
+                        "Cache \"\(name)\" (\(types)) is already registered with different types (\(existingTypes)). Use another name."
+                    return (make(EngineError(.incompatibleCache, message)), false)
+                }
             }
+
             let cache = make(nil)
             if let replaced = state.byName.updateValue(cache, forKey: name) {
                 cache.descriptor.enableOptions(
@@ -119,14 +141,7 @@ package final class CacheRegistry: Sendable {
                 state.firstError = state.firstError ?? failure
                 return (cache, false)
             }
-            if let position = state.all.firstIndex(where: { $0.index == cache.index }) {
-                state.release([state.all[position]])
-                state.all[position] = cache
-            } else {
-                state.all.append(cache)
-            }
-            state.byIndex[cache.index] = cache
-            state.byHash[publicHash(name)] = cache
+            state.activate(cache, named: name)
             return (cache, true)
         }
     }

@@ -3,8 +3,10 @@ extension Content {
     package func withView<Result>(_ body: (ContentView) throws -> Result) rethrows -> Result {
         switch self {
         case .value(let value, let ttl, let isFill, let tags):
-            try tags.bytes.withUnsafeBytes { tags in
-                try value.withUnsafeReadableBytes { try body(.value($0, ttl: ttl, isFill ? .fill : .explicit, tags: tags)) }
+            try tags.bytes.withUnsafeBytes { tagBytes in
+                try value.withUnsafeReadableBytes { valueBytes in
+                    try body(.value(valueBytes, ttl: ttl, isFill ? .fill : .explicit, tags: tagBytes))
+                }
             }
         case .tombstone(let version):
             try body(.tombstone(version: version))

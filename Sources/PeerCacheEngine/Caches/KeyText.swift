@@ -1,6 +1,9 @@
 /// Formats up to 64 bytes of a key for a message. A text key is quoted and escaped to printable ASCII. A binary key is shown in hex.
 package struct KeyText: CustomStringConvertible {
     private static let bytesMax = 64
+    /// A UTF-8 sequence has at most four bytes, so truncation leaves at most three bytes of an incomplete one.
+    private static let incompleteSequenceBytesMax = 3
+
     private let bytes: [UInt8]
     private let isSecret: Bool
 
@@ -14,18 +17,27 @@ package struct KeyText: CustomStringConvertible {
             return "(secret)"
         }
         let prefix = bytes.prefix(Self.bytesMax)
-        let rest = prefix.count < bytes.count ? "… (\(bytes.count) bytes)" : ""
+        let suffix = isTruncated ? "… (\(bytes.count) bytes)" : ""
         if let text = text(of: prefix) {
-            return "\"\(text)\"\(rest)"
+            return "\"\(text)\"\(suffix)"
         }
-        return "0x" + prefix.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() + rest
+        return "0x" + prefix.map(Self.hexDigits).joined() + suffix
     }
 
+    private var isTruncated: Bool { bytes.count > Self.bytesMax }
+
+    private static func hexDigits(of byte: UInt8) -> String {
+        let digits = String(byte, radix: 16)
+        return digits.count == 1 ? "0" + digits : digits
+    }
+
+    /// Returns the escaped text, or `nil` if the bytes are not printable UTF-8.
     private func text(of prefix: ArraySlice<UInt8>) -> String? {
-        // Truncation may have split a UTF-8 sequence, so drop up to three more bytes.
-        for trimmed in 0..<(prefix.count < bytes.count ? 4 : 1) {
+        let trimmedMax = isTruncated ? Self.incompleteSequenceBytesMax : 0
+        for trimmed in 0...trimmedMax {
             guard let text = String(validating: prefix.dropLast(trimmed), as: UTF8.self) else { continue }
-            return text.isPrintable ? text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined() : nil
+            guard text.isPrintable else { return nil }
+            return text.unicodeScalars.map { $0.escaped(asASCII: true) }.joined()
         }
         return nil
     }
@@ -34,6 +46,15 @@ package struct KeyText: CustomStringConvertible {
 extension String {
     /// Whether the string has no control characters except line breaks and tabs. This rejects binary keys that happen to be valid UTF-8.
     package var isPrintable: Bool {
-        unicodeScalars.allSatisfy { 0x20..<0x7F ~= $0.value || $0.value >= 0xA0 || [0x09, 0x0A, 0x0D].contains($0.value) }
+        unicodeScalars.allSatisfy { scalar in
+            switch scalar {
+            case "\t", "\n", "\r":
+                true
+            case "\u{00}"..."\u{1F}", "\u{7F}"..."\u{9F}":
+                false
+            default:
+                true
+            }
+        }
     }
 }

@@ -1,28 +1,45 @@
 /// Records where recent reads were served from, so that `explain` can report it. Each read is packed into one word of a fixed-size table,
 /// and overwrites the record of any other key at the same position.
 package struct ReadHistory: Sendable {
+    /// The number of records. It must be a power of two.
     private static let count = 1024
+
+    // From its lowest bit, a word holds three bits for the source, three bits for the miss reason, and the upper bits of the key's hash.
+    private static let fieldMask: UInt64 = 0b111
+    private static let missShift: UInt64 = 3
+    private static let hashMask: UInt64 = ~0b111_111
+
     private let words = AtomicWords(count: ReadHistory.count)
 
     /// Records the source of a read, and the reason if it missed. This costs one atomic store.
     package func record(_ hash: UInt64, _ source: ValueSource, _ miss: WireMiss? = nil) {
-        let code = miss.map { UInt64($0.rawValue) } ?? 0
-        words.base[Int(hash & UInt64(Self.count - 1))].store(hash & ~63 | code << 3 | source.rawValue, ordering: .relaxed)
+        let missCode = UInt64(miss?.rawValue ?? 0)
+        let word = (hash & Self.hashMask) | (missCode << Self.missShift) | source.rawValue
+        words.base[position(of: hash)].store(word, ordering: .relaxed)
     }
 
     /// Returns the source of the key's last read, or `nil` if none is recorded or another key has overwritten it.
     package func last(_ hash: UInt64) -> ValueSource? {
-        word(hash).flatMap { ValueSource(rawValue: $0 & 7) }
+        guard let word = word(of: hash) else { return nil }
+        return ValueSource(rawValue: word & Self.fieldMask)
     }
 
     /// Returns why the key's last read missed, or `nil` if it was a hit or is not recorded.
     package func lastMiss(_ hash: UInt64) -> WireMiss? {
-        word(hash).flatMap { WireMiss(rawValue: UInt32($0 >> 3 & 7)) }
+        guard let word = word(of: hash) else { return nil }
+        let missCode = (word >> Self.missShift) & Self.fieldMask
+        return WireMiss(rawValue: UInt32(missCode))
     }
 
-    private func word(_ hash: UInt64) -> UInt64? {
-        let word = words.base[Int(hash & UInt64(Self.count - 1))].load(ordering: .relaxed)
-        return word != 0 && word & ~63 == hash & ~63 ? word : nil
+    private func position(of hash: UInt64) -> Int {
+        Int(hash & UInt64(Self.count - 1))
+    }
+
+    private func word(of hash: UInt64) -> UInt64? {
+        let word = words.base[position(of: hash)].load(ordering: .relaxed)
+        let isSameKey = (word & Self.hashMask) == (hash & Self.hashMask)
+        guard word != 0, isSameKey else { return nil }
+        return word
     }
 
     /// Records a miss if an owner has responded without a value. Peers of earlier versions do not say why.

@@ -53,7 +53,9 @@ package final class FallbackLoader: Sendable {
             }
             return .found(nil)
         }
-        return .found(try await loadShared(key, by: loader, LoadKey(cache: cache.index.value, bytes: key.bytes), replacing: nil))
+        let loadKey = LoadKey(cache: cache.index.value, bytes: key.bytes)
+        let found = try await loadShared(key, by: loader, loadKey, replacing: nil)
+        return .found(found)
     }
 
     /// Runs the loader. Local callers that pass the same `loadKey` share the load.
@@ -69,7 +71,8 @@ package final class FallbackLoader: Sendable {
         let miss = localMiss(of: key, loadKey) { stamp in
             await self.loadUnstored(key, by: loader, stamp: stamp, callerDepth: depth, replacing: old, onResult)
         }
-        guard case .found(let found) = try inputs.readOutcome(of: await fallbackLoads.load(miss)) else { return nil }
+        let result = await fallbackLoads.load(miss)
+        guard case .found(let found) = try inputs.readOutcome(of: result) else { return nil }
         return found
     }
 
@@ -94,7 +97,8 @@ package final class FallbackLoader: Sendable {
         ) {
             let context = LoadContext(depth: callerDepth + 1, tracker: inputs)
             let old = loader.receivesOldValue ? old : nil
-            guard var result = try await context.run({ try await sourceLoader.callLoader(loader, for: key, old: old) }) else { return nil }
+            let loaded = try await context.run { try await sourceLoader.callLoader(loader, for: key, old: old) }
+            guard var result = loaded else { return nil }
             sourceLoader.resolveTTL(of: &result, key)
             onResult(result)
             return result

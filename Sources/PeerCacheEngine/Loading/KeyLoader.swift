@@ -48,53 +48,67 @@ package final class KeyLoader: Sendable {
     package func joinLoad(_ key: HashedKey, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         let known = intent.known
         statistics.sampleForAudit(key.hash)
-        var miss = fences.missCheckingTags { self.miss(key, known: max(known, $0)) }
+        var miss = fences.missCheckingTags { tagFence in self.miss(key, known: max(known, tagFence)) }
         miss.canLoad = intent.callerCanLoad
         guard cache.mayServeStale || intent.callerCanLoad else {
             return loads.join(miss, waiter: waiter)
         }
+
         var softTimeout: Duration?
         if let fallback = cachedFallback(key, known: known) {
-            guard case .value(let value) = fallback, !value.isStored else {
+            guard fallback.isUnstoredValue else {
                 waiter(fallback)
-                return 0
+                return .noWaiter
             }
-            let progress = loads.progress(of: miss.key, latestKnownStamp: miss.latestKnownStamp)
-            // If the caller can load the key itself and no load is running, it loads immediately instead of taking the stale value.
-            let isFirst = intent.callerCanLoad && progress == .none
             // Keep the load running even after all of its readers have returned with the stale value.
             miss.continuesWithoutWaiters = true
-            var decision = ExpiredRead(progress, softTimeout: isFirst ? nil : cache.options.softTimeout)
-            if dependencyNode.hasInputs, dependencyNode.supersededKeys.contains(key) {
-                decision = .wait(nil)
-            }
-            switch decision {
+            let progress = loads.progress(of: miss.key, latestKnownStamp: miss.latestKnownStamp)
+            switch decideExpiredRead(of: key, intent: intent, progress: progress) {
             case .serveStale:
                 if progress == .none {
                     loads.refresh(miss)
                 }
                 statistics.counters.add(.expiredHits)
                 waiter(fallback)
-                return 0
+                return .noWaiter
             case .wait(let time):
                 softTimeout = time
             }
         }
+
         // Look up the stale value only when it is needed, so that a value that was removed in the meantime is not served.
-        let staleResult: @Sendable () -> LoadResult? = {
-            // A build that hangs never reports its result, and later readers must not keep waiting for such builds.
-            self.dependencyNode.supersededKeys.remove(key)
-            let fallback = self.cachedFallback(key, known: known)
-            if case .value(let value) = fallback, !value.isStored {
-                self.statistics.counters.add(.expiredHits)
+        let id = loads.join(miss) { result in
+            if result.hasFailed, let stale = self.fallBackToCachedResult(key, known: known) {
+                waiter(stale)
+            } else {
+                waiter(result)
             }
-            return fallback
         }
-        let id = loads.join(miss) { waiter($0.hasFailed ? staleResult() ?? $0 : $0) }
         if let softTimeout {
-            loads.setSoftTimeout(id, to: softTimeout, else: staleResult)
+            loads.setSoftTimeout(id, to: softTimeout) { self.fallBackToCachedResult(key, known: known) }
         }
         return id
+    }
+
+    /// Decides whether a reader gets the key's expired value, or waits for the load.
+    private func decideExpiredRead(of key: HashedKey, intent: ReadIntent, progress: LoadCoalescer.Progress) -> ExpiredRead {
+        if dependencyNode.hasInputs, dependencyNode.supersededKeys.contains(key) {
+            return .wait(nil)
+        }
+        // If the caller can load the key itself and no load is running, it loads immediately instead of taking the stale value.
+        let loadsImmediately = intent.callerCanLoad && progress == .none
+        return ExpiredRead(progress, softTimeout: loadsImmediately ? nil : cache.options.softTimeout)
+    }
+
+    /// Returns the cached result for a reader whose load has failed or is too slow.
+    private func fallBackToCachedResult(_ key: HashedKey, known: Stamp) -> LoadResult? {
+        // A build that hangs never reports its result, and later readers must not keep waiting for such builds.
+        dependencyNode.supersededKeys.remove(key)
+        guard let fallback = cachedFallback(key, known: known) else { return nil }
+        if fallback.isUnstoredValue {
+            statistics.counters.add(.expiredHits)
+        }
+        return fallback
     }
 
     /// Describes the load that resolves a miss at the owner.
@@ -105,8 +119,9 @@ package final class KeyLoader: Sendable {
         let latestStamp = max(known, entries.knownStamp(key))
         let loadKey = loadKey(key)
         let depth = LoadContext.currentDepth
-        return SingleFlight.Miss(key: loadKey, lease: cluster.makeStamp(above: latestStamp), latestKnownStamp: latestStamp) {
-            let lease = LoadToken(stamp: $0, placement: loadKey.placement, replaced: replaced)
+        let leaseStamp = cluster.makeStamp(above: latestStamp)
+        return SingleFlight.Miss(key: loadKey, lease: leaseStamp, latestKnownStamp: latestStamp) { stamp in
+            let lease = LoadToken(stamp: stamp, placement: loadKey.placement, replaced: replaced)
             let context = LoadContext(depth: depth + 1, tracker: self.inputs)
             let result = await context.run { await self.resolver.findOrLoad(key, lease: lease) }
             if self.cache.staleWindow > 0, self.dependencyNode.hasInputs {
@@ -140,15 +155,17 @@ package final class KeyLoader: Sendable {
         guard let refreshPoint = cache.refreshPoint else { return false }
         let remaining = left()
         let now = cluster.milliseconds
-        return !isProvisional(stamp, left: remaining)
-            && refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
+        guard !isProvisional(stamp, left: remaining) else { return false }
+        return refreshPoint.isReached(hash: hash, stamp: stamp, leftMilliseconds: remaining, nowMilliseconds: now)
     }
 
     /// Returns whether the value may be outdated because the database had not yet received a write from another region. Such a value is
     /// left to expire, because a refresh would read the same lagging database. See ``PrimaryBackupResolver/limitedBySourceLag(_:of:_:)``.
     private func isProvisional(_ stamp: Stamp, left: UInt64?) -> Bool {
         guard cache.hasLaggingSource, let left else { return false }
-        return cluster.milliseconds + left <= stamp.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
+        let expiry = cluster.milliseconds + left
+        let lagEnd = stamp.milliseconds + UInt64(cache.options.sourceLag.millisecondsRoundedUp)
+        return expiry <= lagEnd
     }
 
     func refreshIfDue(_ key: HashedKey, _ found: FoundValue) {
@@ -169,7 +186,7 @@ package final class KeyLoader: Sendable {
     func joinReload(_ key: HashedKey, replacing stamp: Stamp, intent: ReadIntent, waiter: @escaping SingleFlight.Waiter) -> WaiterID {
         guard intent.canLoad(in: cache), mayReload(key, replacing: stamp) else {
             waiter(.notServing)
-            return 0
+            return .noWaiter
         }
         var reload = miss(key, known: stamp, replacing: stamp)
         reload.canLoad = intent.callerCanLoad
@@ -178,7 +195,8 @@ package final class KeyLoader: Sendable {
     }
 
     private func mayReload(_ key: HashedKey, replacing stamp: Stamp) -> Bool {
-        guard cluster.routing.isOwned(key.hash), let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
+        guard cluster.routing.isOwned(key.hash) else { return false }
+        guard let info = key.withView(entries.storedInfo), info.stamp == stamp else { return false }
         let left = entries.millisecondsLeft(info)
         guard !isProvisional(stamp, left: left) else { return false }
         guard loads.progress(of: loadKey(key), latestKnownStamp: stamp) != .paused else { return false }
@@ -205,9 +223,9 @@ package final class KeyLoader: Sendable {
     ) -> WaiterID {
         guard cluster.routing.isOwned(key.hash), cache.isStrict || replicator.isServing(key.hash) else {
             waiter(.notServing)
-            return 0
+            return .noWaiter
         }
-        var replacement = fences.missCheckingTags { self.miss(key, known: max(stamp, $0), replacing: stamp) }
+        var replacement = fences.missCheckingTags { tagFence in self.miss(key, known: max(stamp, tagFence), replacing: stamp) }
         replacement.canLoad = intent.callerCanLoad
         return loads.join(replacement, waiter: waiter)
     }

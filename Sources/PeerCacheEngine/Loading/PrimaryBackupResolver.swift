@@ -41,9 +41,8 @@ final class PrimaryBackupResolver: MissResolver {
     /// Resolves a miss for all waiters. It checks for a cached absence, then tries the local store, the tier, and finally the loader. The
     /// loader's result is stored and replicated.
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
-        if cache.mayServeStale || loads.canGrantLease(lease.stamp), isLocalReplicaUsable(key.hash),
-            let ttl = entries.cachedAbsenceTTL(key)
-        {
+        let mayServeAbsence = cache.mayServeStale || loads.canGrantLease(lease.stamp)
+        if mayServeAbsence, isLocalReplicaUsable(key.hash), let ttl = entries.cachedAbsenceTTL(key) {
             return .absent(ttlMilliseconds: ttl)
         }
         // Check the store again, because an earlier load may have finished since the reader missed. If the key has moved to another owner,
@@ -51,15 +50,18 @@ final class PrimaryBackupResolver: MissResolver {
         if replicator.isServing(key.hash), let found = entries.storedValue(key), found.stamp > lease.replaced {
             return .value(found)
         }
+
         guard replicator.isServing(key.hash) || sourceLoader.canLoad(lease.stamp) else { return .notServing }
         let tierResult = await readThrough(key, lease)
         if case .found(let found, _) = tierResult {
             return .value(found)
         }
+
         let result = await sourceLoader.loadFromSource(key, lease: lease.stamp) {
             isLocalReplicaUsable(key.hash) ? entries.storedValue(key, orExpired: true) : nil
         } fill: { content in
-            fill(content, to: key, lease, writesBehind: !(tierResult.isMiss && content.isRemoval))
+            let isAlreadyAbsentFromTier = tierResult.isMiss && content.isRemoval
+            return fill(content, to: key, lease, writesBehind: !isAlreadyAbsentFromTier)
         }
         if let result {
             // If the result was not stored, near caches may still have an older value that this peer has dropped or evicted.
@@ -71,12 +73,15 @@ final class PrimaryBackupResolver: MissResolver {
         // The cache has no loader, and no caller that can load the key is still waiting. If the slot has moved, do not report a miss,
         // because the new owner may have a value. Otherwise, check the store once more, in case the key was written meanwhile.
         guard replicator.isServing(key.hash) else { return .notServing }
-        return entries.storedValue(key).map { .value($0) } ?? .absent()
+        guard let found = entries.storedValue(key) else { return .absent() }
+        return .value(found)
     }
 
     /// Whether this peer's copy of the key's slot is in sync, as the owner or as a replica.
     func isLocalReplicaUsable(_ hash: UInt64) -> Bool {
-        replicator.access(to: hash).isReadable(isReplica: cluster.routing.isReplica(Slot(hash: hash), copies: cache.copies))
+        let access = replicator.access(to: hash)
+        let isReplica = cluster.routing.isReplica(Slot(hash: hash), copies: cache.copies)
+        return access.isReadable(isReplica: isReplica)
     }
 
     func cachedFallback(_ key: HashedKey, known: Stamp) -> LoadResult? {
@@ -93,19 +98,12 @@ final class PrimaryBackupResolver: MissResolver {
         guard replicator.access(to: key.hash).mayFill(loadedUnder: lease.placement, current: cluster.routing.digest) else {
             return false
         }
-        let result: WriteResult = key.withView { key in
-            content.withView { content in
-                if case .value(let value, _, _, _) = content {
-                    // Skip a value with an outdated source version. No replica receives it, so the watermark need not be raised.
-                    let version = store.sourceVersion(value, cache.index)
-                    guard version == 0 || store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: lease.stamp, version: version)
-                    else { return .superseded }
-                }
-                return entries.apply(content, to: key, stamp: lease.stamp)
-            }
+        let result = key.withView { key in
+            content.withView { content in apply(content, to: key, stamp: lease.stamp) }
         }
         // A removal succeeds even if its tombstone was dropped, because the eviction watermark still rejects older writes.
-        guard result == .stored || content.isRemoval && result == .discarded else {
+        let isDroppedRemoval = content.isRemoval && result == .discarded
+        guard result == .stored || isDroppedRemoval else {
             statistics.counters.add(.fillsForgotten)
             return false
         }
@@ -118,11 +116,22 @@ final class PrimaryBackupResolver: MissResolver {
         return true
     }
 
+    /// Stores content, but skips a value with an outdated source version. No replica receives that value, so no watermark is raised.
+    private func apply(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
+        if case .value(let value, _, _, _) = content {
+            let version = store.sourceVersion(value, cache.index)
+            if version != 0, !store.wouldAccept(cache.id(key.hash), key.bytes.bytes, stamp: stamp, version: version) {
+                return .superseded
+            }
+        }
+        return entries.apply(content, to: key, stamp: stamp)
+    }
+
     /// Looks up a key in the backing store, and caches a hit as if it had been loaded.
     func readThrough(_ key: HashedKey, _ lease: LoadToken) async -> ReadThrough {
         // A refresh skips the backing store, which would only return the value that is being replaced.
-        guard let store = backingStore, lease.replaced == .zero, replicator.isServing(key.hash) else { return .unknown }
-        let result = await store.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp)
+        guard let backingStore, lease.replaced == .zero, replicator.isServing(key.hash) else { return .unknown }
+        let result = await backingStore.readThrough(key, of: cache, entries, statistics, stamp: lease.stamp)
         guard case .found(var found, let ttl) = result else { return result }
 
         // The value is stored with the lease's stamp, so that a write or removal during the lookup wins.

@@ -34,6 +34,12 @@ package final class SingleFlight: WaitQueue {
         let load: CheckedContinuation<LoadLease.Outcome?, Never>
     }
 
+    /// Lets a task's cancellation handler find its waiter. The task may be cancelled before the waiter has an ID.
+    private struct WaitTicket {
+        var id: WaiterID?
+        var isCancelled = false
+    }
+
     private struct State {
         var coalescer: LoadCoalescer
         var waiting: [WaiterID: Waiting] = [:]
@@ -106,7 +112,7 @@ package final class SingleFlight: WaitQueue {
         }
         guard let id else {
             waiter(.failed(Self.stopped))
-            return 0
+            return .noWaiter
         }
         // If there are no effects, the waiter has joined a running load.
         if effects.isEmpty {
@@ -136,7 +142,7 @@ package final class SingleFlight: WaitQueue {
     /// Calls `join` with a waiter, and suspends until that waiter gets a result. Cancelling the task does not affect other waiters.
     /// - Parameter join: Registers the waiter and returns its ID.
     package func wait(_ join: (@escaping Waiter) -> WaiterID) async -> LoadResult {
-        let ticket = Lock<(id: WaiterID?, isCancelled: Bool)>((nil, false))
+        let ticket = Lock(WaitTicket())
         return await withTaskCancellationHandler {
             await withCheckedContinuation { (continuation: CheckedContinuation<LoadResult, Never>) in
                 let id = join { continuation.resume(returning: $0) }
@@ -188,15 +194,14 @@ package final class SingleFlight: WaitQueue {
             guard state.withLock({ $0.waiting[id] != nil }), let result = fallback() else { return }
             leave(id, with: result, releasesLease: false)
         }
+        let timer = timers.start {
+            guard (try? await ClusterClock.sleep(for: softTimeout)) != nil else { return }
+            timeOut()
+        }
         // If too many tasks are running to start a timer, time out immediately.
-        guard
-            let timer = timers.start({
-                if (try? await ClusterClock.sleep(for: softTimeout)) != nil {
-                    timeOut()
-                }
-            })
-        else {
-            return timeOut()
+        guard let timer else {
+            timeOut()
+            return
         }
         let isAnswered = state.withLock { state in
             state.waiting[id]?.timer = timer
@@ -238,7 +243,8 @@ package final class SingleFlight: WaitQueue {
     }
 
     private func revokeLease(_ lease: Stamp) {
-        state.withLock { $0.grants.removeValue(forKey: lease) }?.load.resume(returning: nil)
+        let granted = state.withLock { $0.grants.removeValue(forKey: lease) }
+        granted?.load.resume(returning: nil)
     }
 
     /// Resumes a load with the outcome that the holder of its lease has reported.
@@ -249,7 +255,8 @@ package final class SingleFlight: WaitQueue {
         let load = state.withLock { state -> CheckedContinuation<LoadLease.Outcome?, Never>? in
             guard let lease = state.coalescer.lease(of: holder), let granted = state.grants.removeValue(forKey: lease) else { return nil }
             var effects: [LoadCoalescer.Effect] = []  // This input has no effects.
-            state.coalescer.handle(.delivered(by: holder, waiter: waiter.map { state.enter($0) }), now: now, into: &effects)
+            let waiterID = waiter.map { state.enter($0) }
+            state.coalescer.handle(.delivered(by: holder, waiter: waiterID), now: now, into: &effects)
             return granted.load
         }
         load?.resume(returning: outcome)
@@ -265,18 +272,17 @@ package final class SingleFlight: WaitQueue {
 
     /// Fails all current and future waiters, because ``tick()`` will no longer be called to time them out.
     package func stop() {
-        let (waiting, granted) = state.withLock { state in
+        let (waiting, grants) = state.withLock { state in
             state.isStopped = true
-            defer {
-                state.waiting = [:]
-                state.grants = [:]
-            }
-            return (state.waiting.sorted { $0.key < $1.key }.map(\.value), state.grants)
+            let waiting = exchange(&state.waiting, with: [:])
+            let grants = exchange(&state.grants, with: [:])
+            return (waiting, grants)
         }
-        for granted in granted.values {
+        for granted in grants.values {
             granted.load.resume(returning: nil)
         }
-        notify(waiting, .failed(Self.stopped))
+        let oldestFirst = waiting.sorted { $0.key < $1.key }.map(\.value)
+        notify(oldestFirst, .failed(Self.stopped))
     }
 
     var isShuttingDown: Bool { tasks.isStopped }
@@ -342,26 +348,10 @@ package final class SingleFlight: WaitQueue {
 
     private func finished(_ lease: Stamp, _ result: LoadResult) {
         var effects: [LoadCoalescer.Effect] = []
-        // `refused` and `notServing` do not count as failures, because they say nothing about the key's loader.
-        let hasFailed =
-            if case .failed = result {
-                true
-            } else {
-                false
-            }
-        let isUnstored =
-            if case .value(let loaded) = result {
-                !loaded.isStored
-            } else {
-                false
-            }
+        let input = LoadCoalescer.Input.finished(lease: lease, hasFailed: result.isLoaderFailure, isDiscarded: result.isUnstoredValue)
         state.withLock { state in
             state.tasks[lease] = nil
-            state.coalescer.handle(
-                .finished(lease: lease, hasFailed: hasFailed, isDiscarded: isUnstored),
-                now: clock.nowForLoads(),
-                into: &effects
-            )
+            state.coalescer.handle(input, now: clock.nowForLoads(), into: &effects)
         }
         for case .resume(var waiters, _) in effects {
             switch result {
@@ -408,15 +398,23 @@ package final class SingleFlight: WaitQueue {
     }
 
     private func resume(_ waiters: [WaiterID], _ result: LoadResult) {
-        notify(state.withLock { state in waiters.compactMap { state.waiting.removeValue(forKey: $0) } }, result)
+        let waiting = state.withLock { state in
+            waiters.compactMap { state.waiting.removeValue(forKey: $0) }
+        }
+        notify(waiting, result)
     }
 
-    private func notify(_ waiting: [Waiting], _ result: LoadResult) {
-        for waiting in waiting {
+    private func notify(_ waiters: [Waiting], _ result: LoadResult) {
+        for waiting in waiters {
             if let timer = waiting.timer {
                 timers.cancel(timer)
             }
             waiting.waiter(result)
         }
     }
+}
+
+extension WaiterID {
+    /// The ID of a waiter that got its result without waiting. No registered waiter has this ID.
+    static var noWaiter: WaiterID { 0 }
 }

@@ -59,16 +59,19 @@ package final class SourceLoader: Sendable {
     ) async -> LoadResult? {
         let startedAt = ClusterClock.monotonicNanoseconds
         let hasLoader = cache.loader != nil
-        if !hasLoader || loads.canGrantLease(lease), let end = await loads.grantLease(lease, replacing: old(), hasLoader: hasLoader) {
-            switch end {
+        let stamp = stamp ?? lease
+        let offersLease = !hasLoader || loads.canGrantLease(lease)
+        if offersLease {
+            let outcome = await loads.grantLease(lease, replacing: old(), hasLoader: hasLoader)
+            switch outcome {
             case .loaded(let loaded):
-                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { loaded }
+                return await storeLoadResult(key, stamp, checksResult: true, since: startedAt, fill: fill) { loaded }
             case .failed(let error):
-                return await storeLoadResult(key, stamp ?? lease, checksResult: true, since: startedAt, fill: fill) { throw error }
+                return await storeLoadResult(key, stamp, checksResult: true, since: startedAt, fill: fill) { throw error }
             case .tooLarge:
                 await replace(key, by: .tombstone(), fill)
                 return .tooLarge
-            case .abandoned:
+            case .abandoned, nil:
                 break
             }
         }
@@ -77,7 +80,7 @@ package final class SourceLoader: Sendable {
             return .failed(CancellationError())
         }
         guard let loader = cache.loader else { return nil }
-        return await storeLoadResult(key, stamp ?? lease, checksResult: cache.mayServeStale, since: startedAt, fill: fill) {
+        return await storeLoadResult(key, stamp, checksResult: cache.mayServeStale, since: startedAt, fill: fill) {
             try await callLoader(
                 loader,
                 for: key,
@@ -103,46 +106,39 @@ package final class SourceLoader: Sendable {
         defer { statistics.metrics.loadDuration.recordNanoseconds(ClusterClock.monotonicNanoseconds - startedAt) }
         do {
             guard let result = try await load() else { return .refused }
-            guard let (bytes, object) = result.value else {
+            guard let value = result.value else {
                 // A loader that uses `try?` returns nil when it is cancelled, and that must not remove the stored value.
-                if checksResult, result.isStored, !Task.isCancelled, let absence = entries.absence(of: key, ttl: result.ttl) {
+                let storesAbsence = checksResult && result.isStored && !Task.isCancelled
+                if storesAbsence, let absence = entries.absence(of: key, ttl: result.ttl) {
                     _ = await fill(absence)
                 }
                 // The stored absence is checked first, because `sourceLag` may have shortened its TTL.
                 let remaining = entries.cachedAbsenceTTL(key) ?? cluster.millisecondsLeft(of: result.ttl, since: stamp)
                 return .absent(ttlMilliseconds: result.isStored ? remaining : 0)
             }
+
             // A remaining TTL of zero also keeps readers from storing the values that they derive from this one.
             let ttl = entries.ttl(result.ttl, key.hash)
             let remaining = result.isStored ? cluster.millisecondsLeft(of: ttl, since: stamp) : 0
             var loaded = FoundValue(
-                bytes: bytes,
-                object: object,
+                bytes: value.bytes,
+                object: value.object,
                 stamp: stamp,
                 ttlMilliseconds: remaining,
                 source: .loaded,
                 isCacheable: false,
                 tags: result.tags
             )
-            if bytes.readableBytes > cluster.valueBytesMax {
-                warnOfOversizedValue(bytes.readableBytes)
-                if result.isStored {
-                    await replace(key, by: cache.removal(by: bytes), fill)
-                }
-            } else if result.tags == .tooMany {
-                warnOfTooManyTags()
-                if result.isStored {
-                    await replace(key, by: cache.removal(by: bytes), fill)
-                }
-            } else if result.isStored {
-                loaded.isStored = await fill(.value(bytes, ttl: ttl, isFill: true, tags: result.tags))
-                entries.adoptStoredTTL(&loaded, of: key)
-                loaded.isExpired = loaded.isStored && loaded.ttlMilliseconds == 0
-                if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
-                    dependencyNode.loadedEntries.insert(key, stamp: stamp)
-                }
+            let isWithinLimits = checkLimits(of: loaded)
+            guard result.isStored else { return .value(loaded) }
+
+            if isWithinLimits {
+                loaded.isStored = await fill(.value(value.bytes, ttl: ttl, isFill: true, tags: result.tags))
+                finishFill(of: &loaded, key: key, ttl: ttl)
+            } else {
+                await replace(key, by: cache.removal(by: value.bytes), fill)
             }
-            if checksResult, result.isStored, entries.isOutdated(loaded, key) {
+            if checksResult, entries.isOutdated(loaded, key) {
                 throw OutdatedSource()
             }
             return .value(loaded)
@@ -150,6 +146,28 @@ package final class SourceLoader: Sendable {
             statistics.counters.add(.loadErrors)
             statistics.metrics.loadError.withLock { $0 = error }
             return .failed(error)
+        }
+    }
+
+    /// Returns whether a value is small enough, and has few enough tags, to be stored. Warns if it does not.
+    private func checkLimits(of loaded: FoundValue) -> Bool {
+        if loaded.bytes.readableBytes > cluster.valueBytesMax {
+            warnOfOversizedValue(loaded.bytes.readableBytes)
+            return false
+        }
+        if loaded.tags == .tooMany {
+            warnOfTooManyTags()
+            return false
+        }
+        return true
+    }
+
+    /// Gives a stored value the expiry of its entry, and records that it came from the loader, so that dependent caches may reload it.
+    private func finishFill(of loaded: inout FoundValue, key: HashedKey, ttl: Duration?) {
+        entries.adoptStoredTTL(&loaded, of: key)
+        loaded.isExpired = loaded.isStored && loaded.ttlMilliseconds == 0
+        if loaded.isStored, ttl != nil, dependencyNode.hasDependents {
+            dependencyNode.loadedEntries.insert(key, stamp: loaded.stamp)
         }
     }
 
@@ -193,7 +211,8 @@ package final class SourceLoader: Sendable {
             }
             let context = LoadContext(depth: LoadContext.currentDepth, inputs: recorder, tracker: inputs)
             let old = old?.isReusable == true ? old : nil
-            guard var result = try await context.run({ try await loader.load(key.bytes, old) }) else { return nil }
+            let loaded = try await context.run { try await loader.load(key.bytes, old) }
+            guard var result = loaded else { return nil }
             recorder.apply(to: &result, of: key, in: inputs, old: old)
             return result
         }

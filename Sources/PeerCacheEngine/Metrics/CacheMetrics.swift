@@ -82,5 +82,8 @@ package enum CacheCounter: Int, CaseIterable, Sendable {
 }
 
 extension StripedCounters<CacheCounter> {
-    package var misses: UInt64 { WireMiss.allCases.reduce(value(.missedUntold)) { $0 &+ value($1.counter) } }
+    /// The number of misses, for all reasons together.
+    package var misses: UInt64 {
+        WireMiss.allCases.reduce(value(.missedUntold)) { total, reason in total &+ value(reason.counter) }
+    }
 }

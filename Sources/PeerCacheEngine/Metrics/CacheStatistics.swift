@@ -62,7 +62,8 @@ package final class CacheStatistics: Sendable {
         if error.coded?.underlying is TooManyLoads {
             counters.add(.loadsRefused)
         }
-        if !(error is CancellationError && Task.isCancelled) {
+        let isCallerCancelled = error is CancellationError && Task.isCancelled
+        if !isCallerCancelled {
             errors.add(error.coded?.kind ?? .loadFailed)
         }
         return error
@@ -74,7 +75,8 @@ package final class CacheStatistics: Sendable {
         if let removal = entries.removalRecord(key), removal.cause != .released {
             return WireMiss(removal.cause)
         }
-        return lostSlots.covers(key.slot, copies: cache.options.copies, now: cluster.milliseconds) ? .ownerLost : .neverHeld
+        let isLost = lostSlots.covers(key.slot, copies: cache.options.copies, now: cluster.milliseconds)
+        return isLost ? .ownerLost : .neverHeld
     }
 
     /// Records a miss by a local caller.
@@ -82,24 +84,39 @@ package final class CacheStatistics: Sendable {
     ///   - source: Either `loaded` or `absent`.
     ///   - reported: The reason that the owner or the codec gave. If `nil`, the reason is looked up in the local store or ``history``.
     func recordMiss(_ key: HashedKey, _ source: ValueSource, _ reported: WireMiss?) {
-        let reason = reported ?? (cluster.routing.isOwned(key.hash) ? missReason(key) : history.lastMiss(key.hash))
+        let reason = reported ?? lookUpMissReason(key)
         counters.add(reason?.counter ?? .missedUntold)
         history.record(key.hash, source, reason)
     }
 
+    private func lookUpMissReason(_ key: HashedKey) -> WireMiss? {
+        cluster.routing.isOwned(key.hash) ? missReason(key) : history.lastMiss(key.hash)
+    }
+
     /// Returns the key's local metadata, for `explain` and for checking sampled near-cache hits.
     package func inspect(_ key: HashedKey) -> Inspection {
-        let info = key.withView(entries.storedInfo).flatMap { cluster.hasExpired($0.expiry) ? nil : $0 }
+        let info = unexpiredInfo(key)
         if let info, !info.isTombstone {
             return .stored(info.stamp, ttlMilliseconds: entries.millisecondsLeft(info))
         }
         let now = cluster.milliseconds
         let record = entries.removalRecord(key)
-        let age = record.map { removal in
-            removal.stamp.map { now - min(now, $0.milliseconds) } ?? UInt64(max(0, removal.at.distance(to: Tick(milliseconds: now))))
-                * Tick.milliseconds
-        }
+        let age = record.map { milliseconds(since: $0, now: now) }
         return .missing(missReason(key), millisecondsAgo: age, removal: info?.stamp ?? .zero, cause: record?.cause)
+    }
+
+    private func unexpiredInfo(_ key: HashedKey) -> EntryInfo? {
+        guard let info = key.withView(entries.storedInfo), !cluster.hasExpired(info.expiry) else { return nil }
+        return info
+    }
+
+    /// Returns the age of a removal. Its stamp is preferred, because that is more precise than the store's ticks.
+    private func milliseconds(since removal: RemovalRecord, now: UInt64) -> UInt64 {
+        if let stamp = removal.stamp {
+            return now - min(now, stamp.milliseconds)
+        }
+        let ticks = removal.at.distance(to: Tick(milliseconds: now))
+        return UInt64(max(0, ticks)) * Tick.milliseconds
     }
 
     /// Counts and logs a codec's error.

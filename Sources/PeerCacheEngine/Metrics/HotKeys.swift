@@ -7,10 +7,18 @@ package final class HotKeys: Sendable {
         package let bytes: [UInt8]
     }
 
+    /// The estimated reads of one key. When the table is full, a new key replaces the least-read key and inherits its count.
+    private struct Estimate {
+        var count: Double
+        /// The part of ``count`` that the key has inherited.
+        var inherited = 0.0
+
+        /// The reads that were sampled for the key itself.
+        var ownCount: Double { count - inherited }
+    }
+
     private struct State {
-        /// The estimated reads of each key. When the table is full, a new key replaces the least-read key and inherits its count. `error`
-        /// is the inherited part.
-        var counts: [Key: (count: Double, error: Double)] = [:]
+        var estimates: [Key: Estimate] = [:]
         var total = 0.0
         /// Counts the calls of `add` while `total` is above ``thinningThreshold``. The count decides which samples are kept.
         var samples = 0
@@ -28,6 +36,12 @@ package final class HotKeys: Sendable {
     /// happens at about 100,000 reads per second.
     private static let thinningThreshold = 4_000_000.0
     private static let thinning = 8
+    /// 2^64 divided by the golden ratio. Multiplying by it spreads consecutive numbers evenly.
+    private static let goldenRatio: UInt64 = 0x9E37_79B9_7F4A_7C15
+    /// Shifting by this leaves six bits, which is a number below ``sampling``.
+    private static let firstSampleShift: UInt64 = 58
+    /// The cube root of 1/2, so three calls of ``decay()`` halve the counts.
+    private static let decayFactor = 0.793_700_526
 
     private let state = Lock(State())
     private let reads = StripedCounters<Sampled>()
@@ -35,7 +49,7 @@ package final class HotKeys: Sendable {
     /// Records a read that missed the near cache. For most reads, this costs one atomic addition.
     package func read(_ key: [UInt8], _ cache: CacheIndex) {
         // Multiply by the golden ratio to scramble the count. If reads repeat in a cycle, every 64th read could always be the same key.
-        let scrambled = reads.storage.add(.reads, 1) &* 0x9E37_79B9_7F4A_7C15
+        let scrambled = reads.storage.add(.reads, 1) &* Self.goldenRatio
         if scrambled < .max / Self.sampling {
             add(Key(cache: cache, bytes: key), weight: Double(Self.sampling))
         }
@@ -44,8 +58,9 @@ package final class HotKeys: Sendable {
     /// Samples the keys of a batch, like ``read(_:_:)``. Unresolved keys are skipped, because they are counted when read individually.
     package func read(_ keys: KeyList, _ results: [BatchResult], _ cache: CacheIndex) {
         // Scramble twice. With one multiplication, batches of a fixed size would always be sampled at the same few indices.
-        let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* 0x9E37_79B9_7F4A_7C15
-        let first = ((scrambled ^ scrambled >> 32) &* 0x9E37_79B9_7F4A_7C15) >> 58
+        let scrambled = reads.storage.add(.reads, UInt64(keys.count)) &* Self.goldenRatio
+        let rescrambled = (scrambled ^ (scrambled >> 32)) &* Self.goldenRatio
+        let first = rescrambled >> Self.firstSampleShift
         for index in stride(from: Int(first), to: keys.count, by: Int(Self.sampling)) {
             if case .unresolved = results[index] {
                 continue
@@ -64,33 +79,42 @@ package final class HotKeys: Sendable {
                 count *= Double(Self.thinning)
             }
             state.total += count
-            if let existing = state.counts[key] {
-                state.counts[key] = (existing.count + count, existing.error)
-            } else if state.counts.count < Self.keysMax {
-                state.counts[key] = (count, 0)
-            } else if let coldest = state.counts.min(by: { $0.value.count < $1.value.count }) {
-                state.counts[coldest.key] = nil
-                state.counts[key] = (coldest.value.count + count, coldest.value.count)
+            if state.estimates[key] != nil {
+                state.estimates[key]?.count += count
+            } else if state.estimates.count < Self.keysMax {
+                state.estimates[key] = Estimate(count: count)
+            } else if let coldest = state.estimates.min(by: { $0.value.count < $1.value.count }) {
+                state.estimates[coldest.key] = nil
+                state.estimates[key] = Estimate(count: coldest.value.count + count, inherited: coldest.value.count)
             }
         }
     }
 
     /// Decays the counts. Call this every ten seconds.
     package func decay() {
-        let factor = 0.793_700_526  // The cube root of 1/2.
         state.withLock { state in
-            state.total *= factor
-            state.counts = state.counts.mapValues { ($0.count * factor, $0.error * factor) }.filter { $0.value.count >= 1 }
+            state.total *= Self.decayFactor
+            let decayed = state.estimates.mapValues { estimate in
+                Estimate(count: estimate.count * Self.decayFactor, inherited: estimate.inherited * Self.decayFactor)
+            }
+            state.estimates = decayed.filter { $0.value.count >= 1 }
         }
     }
 
     /// Returns the most-read keys, hottest first, each with its share of all reads. Omits keys that inherited at least half of their count.
     package func top(_ count: Int) -> [(key: Key, share: Double, reads: Double)] {
-        let (counts, total) = state.withLock { ($0.counts, $0.total) }
-        guard total > 0 else { return [] }
-        return counts.filter { $0.value.error < $0.value.count / 2 }
-            .map { (key: $0.key, share: ($0.value.count - $0.value.error) / total, reads: $0.value.count - $0.value.error) }
-            .sorted { ($1.reads, $0.key.bytes.description) < ($0.reads, $1.key.bytes.description) }
-            .prefix(count).map { $0 }
+        let snapshot = state.withLock { $0 }
+        guard snapshot.total > 0 else { return [] }
+
+        let reliable = snapshot.estimates.filter { $0.value.inherited < $0.value.count / 2 }
+        let hottestFirst = reliable.sorted { first, second in
+            if first.value.ownCount != second.value.ownCount {
+                return first.value.ownCount > second.value.ownCount
+            }
+            return first.key.bytes.description < second.key.bytes.description
+        }
+        return hottestFirst.prefix(count).map { key, estimate in
+            (key: key, share: estimate.ownCount / snapshot.total, reads: estimate.ownCount)
+        }
     }
 }

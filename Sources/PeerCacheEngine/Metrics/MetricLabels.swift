@@ -6,7 +6,7 @@ package final class MetricLabels: Sendable {
 
     package init(_ pairs: [(String, String)]) {
         self.pairs = pairs
-        text = pairs.map { "\($0)=\"\(Self.escaped($1))\"" }.joined(separator: ",")
+        text = pairs.map { name, value in "\(name)=\"\(Self.escaped(value))\"" }.joined(separator: ",")
     }
 
     package func adding(_ name: String, _ value: String) -> MetricLabels {
@@ -15,7 +15,7 @@ package final class MetricLabels: Sendable {
 
     /// Escapes backslashes, double quotes and line feeds, as the Prometheus text format requires.
     package static func escaped(_ value: String) -> String {
-        guard value.utf8.contains(where: { $0 == 0x5C || $0 == 0x22 || $0 == 0x0A }) else { return value }
+        guard value.utf8.contains(where: needsEscaping) else { return value }
         var text = ""
         for scalar in value.unicodeScalars {
             switch scalar {
@@ -30,5 +30,9 @@ package final class MetricLabels: Sendable {
             }
         }
         return text
+    }
+
+    private static func needsEscaping(_ byte: UInt8) -> Bool {
+        byte == UInt8(ascii: "\\") || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\n")
     }
 }

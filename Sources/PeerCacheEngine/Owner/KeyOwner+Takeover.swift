@@ -20,8 +20,14 @@ extension KeyOwner {
             }
             completion(found)
         }
-        let hasRoom = replicator.forwardedReads.add(1, ordering: .relaxed).newValue <= Self.maxForwardedReads
-        if !hasRoom || cluster.tasks.start({ complete(await self.fetchFromTakeoverSource(key)) }) == nil {
+
+        let forwardedCount = replicator.forwardedReads.add(1, ordering: .relaxed).newValue
+        guard forwardedCount <= Self.maxForwardedReads else {
+            complete(nil)
+            return
+        }
+        let task = cluster.tasks.start { complete(await self.fetchFromTakeoverSource(key)) }
+        if task == nil {
             complete(nil)
         }
     }
@@ -29,18 +35,13 @@ extension KeyOwner {
     private func fetchFromTakeoverSource(_ key: HashedKey) async -> FoundValue? {
         guard let source = replicator.state.withLock({ $0.machine.takeoverSource(of: key.slot) }) else { return nil }
         // Skip a member that has sent nothing recently. Otherwise, a batch read could time out once per key and miss its deadline.
-        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds,
-            ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds,
-            case .found(var found) = await cluster.fetch(
-                key,
-                of: cache,
-                from: source,
-                timeout: Self.forwardedReadTimeout,
-                onlyIfSmall: true
-            )
-        else { return nil }
-        let isCurrent = key.bytes.withUnsafeBytes {
-            store.wouldKeep(cache.id(key.hash), $0.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
+        guard let lastReceivedAt = cluster.directory.connection(to: source)?.lastReceivedNanoseconds else { return nil }
+        guard ClusterClock.monotonicNanoseconds - lastReceivedAt < Self.forwardedReadTimeout.nanoseconds else { return nil }
+
+        let fetched = await cluster.fetch(key, of: cache, from: source, timeout: Self.forwardedReadTimeout, onlyIfSmall: true)
+        guard case .found(var found) = fetched else { return nil }
+        let isCurrent = key.bytes.withUnsafeBytes { keyBytes in
+            store.wouldKeep(cache.id(key.hash), keyBytes.bytes, stamp: found.stamp, version: cache.version(of: found), tags: found.tags)
         }
         // Forbid near-caching. This peer has not registered the reader, so it would not send the reader invalidations.
         found.isCacheable = false

@@ -1,5 +1,7 @@
 /// The owner's side of `update` and of transactions: a caller reads a key, and writes it if the key has not changed in between.
 extension KeyOwner {
+    private static let renewalPollInterval = Duration.milliseconds(5)
+
     /// Reads a key at the start of an update, without loading it. Returns `nil` if this peer does not serve the key's slot.
     /// - Parameter updateLock: The caller's lock from the ``UpdateQueue``, or 0 if it has none. The lock is released if the result is
     /// `nil`.
@@ -11,7 +13,8 @@ extension KeyOwner {
                 recordRead(key.hash)
                 return VersionedValue(found: found, latestKnownStamp: found.stamp, updateLock: updateLock)
             }
-            var versioned = await readThroughForUpdate(key, above: latestStamp) ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
+            let fromBackingStore = await readThroughForUpdate(key, above: latestStamp)
+            var versioned = fromBackingStore ?? VersionedValue(found: nil, latestKnownStamp: latestStamp)
             versioned.updateLock = updateLock
             // Check again that this peer serves the slot. If the slot was just released, the key may still have a value on the new owner.
             // Reporting a miss would make the update start from an empty value.
@@ -30,9 +33,7 @@ extension KeyOwner {
         preserving preserved: UpdateAction.PreservedAttributes,
         of key: KeyView,
         seen: Stamp
-    )
-        -> Content?
-    {
+    ) -> Content? {
         guard !preserved.isEmpty, case .value(let bytes, var ttl, let isFill, var tags) = content else { return content }
         guard let info = entries.storedInfo(key), info.stamp == seen else { return nil }
         if preserved.contains(.expiry) {
@@ -64,7 +65,7 @@ extension KeyOwner {
     /// Waits until the ownership lease is renewed. Refusing the write would release the key's lock in the middle of a transaction.
     package func waitForRenewal(_ key: HashedKey, lockedBy token: UInt64, until deadline: Int64 = .max) async {
         while isWaitingForRenewal(key, lockedBy: token), ClusterClock.monotonicNanoseconds < deadline {
-            guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
+            guard (try? await ClusterClock.sleep(for: Self.renewalPollInterval)) != nil else { return }
         }
     }
 }

@@ -1,5 +1,8 @@
 /// The write path at a key's owner: it stamps and stores the write, and then passes it to the ``ReplicaWriter``.
 extension KeyOwner {
+    /// How long a write waits for replicas whose acknowledgements it does not require.
+    private static let optionalAcknowledgementTimeout = Duration.milliseconds(250)
+
     /// The parameters of a write at the owner.
     package struct Write {
         package var content: Content
@@ -31,10 +34,12 @@ extension KeyOwner {
         }
     }
 
+    /// The result of applying a write to the owner's store.
     package struct Stored {
         /// The next step, such as replicating the write or rejecting the request.
         package var step: OwnerWrite.Step
         package var stamp = Stamp.zero
+        /// The key's replicas, apart from this peer.
         var others: [PeerID] = []
 
         package var status: ResponseStatus {
@@ -80,52 +85,79 @@ extension KeyOwner {
         if count == 0 {
             replicaWriter.send(write.content, of: key, stamp: stored.stamp, to: stored.others)
         } else {
-            let timeout = isRequired ? deadline?.remaining ?? cluster.requestTimeout : .milliseconds(250)
-            let isConfirmed: Bool
-            if write.content.large == nil {
-                isConfirmed = await replicaWriter.replicateAndWait(
-                    write.content,
-                    of: key,
-                    stamp: stored.stamp,
-                    by: count,
-                    of: stored.others,
-                    within: timeout
-                )
-            } else {
-                let trackedWrite = bufferIndex.take()
-                isConfirmed = await replicaWriter.replicateLargeAndWait(
-                    write.content,
-                    of: key,
-                    stamp: stored.stamp,
-                    by: count,
-                    of: stored.others,
-                    within: timeout,
-                    ending: trackedWrite
-                )
+            var timeout = Self.optionalAcknowledgementTimeout
+            if isRequired {
+                timeout = deadline?.remaining ?? cluster.requestTimeout
             }
+            let isConfirmed = await replicate(write.content, of: key, stored, by: count, within: timeout, bufferIndex: &bufferIndex)
             guard isConfirmed || !isRequired else { throw unacknowledgedError }
             // Some replicas have not confirmed the write, so keep tracking it. The write could still be lost, because the peers that have
             // stored it may be on the minority side of an undetected partition.
             if !isConfirmed || count < stored.others.count {
-                if let bufferIndex {
-                    writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
-                }
-                if write.deadlineMilliseconds == nil {
-                    writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
-                }
+                keepTracking(write, to: key, stored, bufferIndex: bufferIndex)
             }
-            let lease = replicator.lease
-            guard OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld) else {
-                throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
-            }
+            try checkLease(unchangedSince: generation)
         }
+
         if let bufferIndex = bufferIndex.take() {
             writes.replication.endWrite(bufferIndex)
         }
-        if let store = backingStore {
-            await withCheckedContinuation { continuation in store.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() } }
+        if let backingStore {
+            await withCheckedContinuation { continuation in
+                backingStore.whenWritten(OwnedKey(key, of: cache)) { continuation.resume() }
+            }
         }
         return stored
+    }
+
+    /// Sends a stored write to the replicas, and returns whether `count` of them confirmed it in time.
+    /// - Parameter bufferIndex: The tracked write. It becomes `nil` for a large value, because the ``ReplicaWriter`` then ends it.
+    private func replicate(
+        _ content: Content,
+        of key: HashedKey,
+        _ stored: Stored,
+        by count: Int,
+        within timeout: Duration,
+        bufferIndex: inout Int?
+    ) async -> Bool {
+        if content.large == nil {
+            return await replicaWriter.replicateAndWait(
+                content,
+                of: key,
+                stamp: stored.stamp,
+                by: count,
+                of: stored.others,
+                within: timeout
+            )
+        }
+        let trackedWrite = bufferIndex.take()
+        return await replicaWriter.replicateLargeAndWait(
+            content,
+            of: key,
+            stamp: stored.stamp,
+            by: count,
+            of: stored.others,
+            within: timeout,
+            ending: trackedWrite
+        )
+    }
+
+    /// Has the ``ReplicationTracker`` verify a write's delivery, and journals the write if its caller is in this process.
+    private func keepTracking(_ write: Write, to key: HashedKey, _ stored: Stored, bufferIndex: Int?) {
+        if let bufferIndex {
+            writes.replication.willSend(bufferIndex, key.hash, to: stored.others)
+        }
+        if write.deadlineMilliseconds == nil {
+            writes.journal.record(key, of: cache, stored.stamp, at: cluster.me)
+        }
+    }
+
+    /// Throws if the ownership lease has lapsed since it had this generation.
+    private func checkLease(unchangedSince generation: UInt64) throws {
+        let lease = replicator.lease
+        guard OwnerWrite.mayAcknowledge(storedIn: generation, current: lease.generation, holdsLease: lease.isHeld) else {
+            throw EngineError(.indeterminate, "The key's owner did not confirm the write, because it lost contact with the cluster.")
+        }
     }
 
     /// Performs a write without waiting for the replicas, so this can run on an event loop. ``ReplicationTracker`` verifies delivery.
@@ -151,33 +183,25 @@ extension KeyOwner {
                 updateQueue.release(key.bytes, versioned.updateLock)
             }
         }
-        // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
-        // comparison would fail needlessly whenever an eviction raises the watermark.
         let lockToken = write.versionedValue?.updateLock
-        let isLocked = updateQueue.isLocked(key.bytes, by: lockToken)
-        let expected = isLocked ? nil : write.versionedValue?.latestKnownStamp
-        var isBlocked = false
-        var decision =
-            write.olderThan.map { OwnerWrite(removingOlderThan: $0) }
-            ?? OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
+        let holdsKeyLock = updateQueue.isLocked(key.bytes, by: lockToken)
+        var decision = makeDecision(for: write, holdsKeyLock: holdsKeyLock)
         guard replicator.admitRequest(for: key.hash, cluster.routing) else {
             return Stored(step: .refuse)
         }
+
         let observers = observers.filter { $0.observes(write, in: cache) }
+        var isBlocked = false
         let (result, stamp) = key.withView { view in
             write.content.withView { content in
-                entries.write(content, to: view) {
-                    // This closure runs under the store's lock. If a transaction locks the key concurrently, either this check sees the key
-                    // lock, or the transaction reads the new value. A write that holds the key lock must check that it has not expired.
-                    let queue = updateQueue
-                    let isLockedOut =
-                        isLocked ? !queue.isLocked(key.bytes, by: lockToken) : queue.blocksWrite(of: key.bytes, updateLock: lockToken)
-                    isBlocked = isLockedOut || writes.fence.rejects(start: write.start)
+                entries.write(content, to: view) { latestStamp in
+                    isBlocked =
+                        isLockedOut(of: key, lockToken: lockToken, heldKeyLock: holdsKeyLock) || writes.fence.rejects(start: write.start)
                     if isBlocked {
                         return nil
                     }
                     let stamp = decision.stamp(
-                        above: $0,
+                        above: latestStamp,
                         makeStamp: { cluster.makeStamp(above: $0, until: write.deadlineMilliseconds) },
                         isServing: { replicator.acceptsWrites(key.hash) }
                     )
@@ -198,12 +222,34 @@ extension KeyOwner {
                 observer.stored(OwnedKey(key, of: cache))
             }
         }
+
         let others = replicaWriter.otherReplicas(key.hash)
         let step = decision.next(after: result, others: others.count)
         if case .replicate = step {
             nearCache.invalidateNearEntries(of: key, below: stamp)
         }
         return Stored(step: step, stamp: stamp, others: others)
+    }
+
+    private func makeDecision(for write: Write, holdsKeyLock: Bool) -> OwnerWrite {
+        if let olderThan = write.olderThan {
+            return OwnerWrite(removingOlderThan: olderThan)
+        }
+        // Skip the stamp comparison if the caller's transaction has locked the key, because no other write can have changed the key. The
+        // comparison would fail needlessly whenever an eviction raises the watermark.
+        let expected = holdsKeyLock ? nil : write.versionedValue?.latestKnownStamp
+        return OwnerWrite(ackedBy: cache.ackedBy, isCallerLocal: write.deadlineMilliseconds == nil, expectedStamp: expected)
+    }
+
+    /// Returns whether another transaction has locked the key, or the key lock that the write held has expired.
+    ///
+    /// Call this under the store's lock. If a transaction locks the key concurrently, either this check sees the key lock, or the
+    /// transaction reads the new value.
+    private func isLockedOut(of key: HashedKey, lockToken: UInt64?, heldKeyLock: Bool) -> Bool {
+        if heldKeyLock {
+            return !updateQueue.isLocked(key.bytes, by: lockToken)
+        }
+        return updateQueue.blocksWrite(of: key.bytes, updateLock: lockToken)
     }
 
     package var unacknowledgedError: EngineError {

@@ -13,7 +13,10 @@ package final class PlacementGate: Sendable {
     }
 
     /// The number of keys that a transaction has locked at this peer, and when that number last changed.
-    private typealias Progress = (keyCount: Int, changedAt: Int64)
+    private struct Progress {
+        let keyCount: Int
+        let changedAt: Int64
+    }
 
     private static let checkIntervalNanoseconds: Int64 = 100_000_000
 
@@ -86,12 +89,14 @@ package final class PlacementGate: Sendable {
         _ previous: [UInt64: Progress],
         now: Int64
     ) -> [UInt64: Progress] {
-        let locks = queues.flatMap { queue in queue.locks.map { (queue: queue, key: $0.key, token: $0.token) } }
+        let locks = queues.flatMap { queue in
+            queue.locks.map { lock in (queue: queue, key: lock.key, token: lock.token) }
+        }
         var current: [UInt64: Progress] = [:]
         for (token, tokenLocks) in Dictionary(grouping: locks, by: { $0.token }) {
-            var progress = previous[token] ?? (tokenLocks.count, now)
-            if progress.keyCount != tokenLocks.count {
-                progress = (tokenLocks.count, now)
+            var progress = Progress(keyCount: tokenLocks.count, changedAt: now)
+            if let earlier = previous[token], earlier.keyCount == tokenLocks.count {
+                progress = earlier
             }
             current[token] = progress
             if now - progress.changedAt >= timeout {

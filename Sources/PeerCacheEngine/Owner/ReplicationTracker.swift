@@ -61,30 +61,38 @@ package final class ReplicationTracker: Sendable {
             return progress.sentInRound
         }
         guard let sentInRound else {
-            return isChecking.store(false, ordering: .releasing)
+            isChecking.store(false, ordering: .releasing)
+            return
         }
-        let isStarted = cluster.tasks.start { [self] in
+
+        let task = cluster.tasks.start { [self] in
             for (replica, _) in sentInRound {
-                let isAnswered = await replicatedThrough(at: replica) != nil
-                let count = cluster.directory.connectionCount(to: replica)
-                let missed = self.progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: count) }
-                if let missed {
-                    replicator.missed(missed, by: replica)
-                }
+                await checkDelivery(to: replica)
             }
             let hasUnreportedMisses = replicator.hasUnreportedMisses
-            self.progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
-            self.isChecking.store(false, ordering: .releasing)
-        }
-        if isStarted == nil {
+            progress.withLock { $0.endRound(hasUnreportedMisses: hasUnreportedMisses) }
             isChecking.store(false, ordering: .releasing)
+        }
+        if task == nil {
+            isChecking.store(false, ordering: .releasing)
+        }
+    }
+
+    /// Reports the slots in which a replica may have missed a write of this round.
+    private func checkDelivery(to replica: PeerID) async {
+        let isAnswered = await replicatedThrough(at: replica) != nil
+        let connectionCount = cluster.directory.connectionCount(to: replica)
+        let missed = progress.withLock { $0.recordCheck(of: replica, isAnswered: isAnswered, connectionCount: connectionCount) }
+        if let missed {
+            replicator.missed(missed, by: replica)
         }
     }
 
     /// Asks another peer how far its own writes have been replicated. Returns `nil` if the peer does not respond. A response also proves
     /// that the peer has applied all earlier messages from this peer.
     func replicatedThrough(at other: PeerID) async -> UInt64? {
-        guard case .clock(let clock) = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout) else { return nil }
+        let response = await cluster.call(other, Message(.readClock), timeout: cluster.defaultTimeout)
+        guard case .clock(let clock) = response else { return nil }
         return clock
     }
 }

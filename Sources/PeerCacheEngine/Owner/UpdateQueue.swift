@@ -24,6 +24,14 @@ package final class UpdateQueue: WaitQueue {
         var holder: Holder
         var since: Int64
         var waiting: [Waiter] = []
+
+        /// Whether the holder has kept its lock for too long.
+        func isOverdue(at now: Int64) -> Bool {
+            if let lock = holder.lock {
+                return lock.hasExpired(at: now)
+            }
+            return now - since > UpdateQueue.updateLockTimeout
+        }
     }
 
     /// Tracks a transaction's lock requests while this peer is serving them.
@@ -38,7 +46,23 @@ package final class UpdateQueue: WaitQueue {
         var lastUpdateLock: UInt64 = 0
         var lockCount = 0
         var isStopped = false
+
+        /// Removes and returns the waiters whose deadline has passed.
+        mutating func removeTimedOutWaiters(at now: Int64) -> [Waiter] {
+            func hasTimedOut(_ waiter: Waiter) -> Bool {
+                now > waiter.deadline
+            }
+            var timedOut: [Waiter] = []
+            for (key, queue) in queues where queue.waiting.contains(where: hasTimedOut) {
+                timedOut += queue.waiting.filter(hasTimedOut)
+                queues[key]?.waiting.removeAll(where: hasTimedOut)
+            }
+            return timedOut
+        }
     }
+
+    /// The token that a caller receives if it was not granted a lock.
+    private static let noLock: UInt64 = 0
 
     private let state = Lock(State())
     private let queueCount = Atomic(0)
@@ -56,7 +80,12 @@ package final class UpdateQueue: WaitQueue {
 
     /// The locked keys, each with the token of its transaction.
     package var locks: [(key: [UInt8], token: UInt64)] {
-        state.withLock { $0.queues.compactMap { key, queue in queue.holder.lock.map { (key: key, token: $0.token) } } }
+        state.withLock { state in
+            state.queues.compactMap { key, queue in
+                guard let lock = queue.holder.lock else { return nil }
+                return (key: key, token: lock.token)
+            }
+        }
     }
 
     package func isFree(_ key: [UInt8]) -> Bool {
@@ -72,14 +101,14 @@ package final class UpdateQueue: WaitQueue {
     /// - Returns: The lock's number, which the caller must pass to `release`, or 0 if no lock is needed or the deadline has passed.
     package func acquireUpdateLock(_ key: [UInt8], isWanted: Bool, until deadline: Int64 = .max) async -> UInt64 {
         if isIdle, !isWanted {
-            return 0
+            return Self.noLock
         }
         return await enqueue(key, lock: nil, createsQueue: isWanted, until: deadline)
     }
 
     /// Releases a lock and grants it to the next waiter. If `lockToken` is still queued, cancels that wait. Repeated calls are ignored.
     package func release(_ key: [UInt8], _ lockToken: UInt64) {
-        guard lockToken != 0 else { return }
+        guard lockToken != Self.noLock else { return }
         var abandoned: Waiter?
         let next: Waiter? = update { state in
             if let index = state.queues[key]?.waiting.firstIndex(where: { $0.holder.token == lockToken }) {
@@ -100,7 +129,7 @@ package final class UpdateQueue: WaitQueue {
             }
             return next
         }
-        abandoned?.continuation.resume(returning: 0)
+        abandoned?.continuation.resume(returning: Self.noLock)
         if let next {
             next.continuation.resume(returning: next.holder.token)
         }
@@ -110,7 +139,16 @@ package final class UpdateQueue: WaitQueue {
 
     /// Acquires the key's lock, or returns `false` if the lock's deadline passes first. Release the lock with ``release(_:_:)``.
     package func acquire(_ key: [UInt8], _ lock: KeyLock) async -> Bool {
-        await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline) != 0
+        let token = await enqueue(key, lock: lock, createsQueue: true, until: lock.deadline)
+        return token != Self.noLock
+    }
+
+    /// Locks keys in the given order. Returns `false` if the lock's deadline passes first.
+    package func acquire(_ keys: [HashedKey], _ lock: KeyLock) async -> Bool {
+        for key in keys {
+            guard await acquire(key.bytes, lock) else { return false }
+        }
+        return true
     }
 
     /// Registers a lock request so that ``abortRequests(of:)`` can stop it. Call ``endRequest(of:)`` when the request has been served.
@@ -133,7 +171,8 @@ package final class UpdateQueue: WaitQueue {
     }
 
     private func lock(of key: [UInt8]) -> KeyLock? {
-        hasLocks ? state.withLock { $0.queues[key]?.holder.lock } : nil
+        guard hasLocks else { return nil }
+        return state.withLock { $0.queues[key]?.holder.lock }
     }
 
     func isLocked(_ key: [UInt8], by lockToken: UInt64?) -> Bool {
@@ -142,7 +181,8 @@ package final class UpdateQueue: WaitQueue {
 
     /// Returns whether the key is locked by a transaction whose token is not `updateLock`.
     func blocksWrite(of key: [UInt8], updateLock: UInt64?) -> Bool {
-        lock(of: key).map { $0.token != updateLock } ?? false
+        guard let lock = lock(of: key) else { return false }
+        return lock.token != updateLock
     }
 
     /// Whether a transaction that may write the key has locked it.
@@ -153,7 +193,8 @@ package final class UpdateQueue: WaitQueue {
     /// Waits until the key's lock is released, so that a read cannot see only some of a transaction's writes.
     package func waitToRead(_ key: [UInt8]) async {
         if blocksRead(of: key) {
-            release(key, await acquireUpdateLock(key, isWanted: false))
+            let token = await acquireUpdateLock(key, isWanted: false)
+            release(key, token)
         }
     }
 
@@ -175,30 +216,26 @@ package final class UpdateQueue: WaitQueue {
             return
         }
         let now = ClusterClock.monotonicNanoseconds
-        let (holders, timedOut) = state.withLock { state in
-            func hasTimedOut(_ waiter: Waiter) -> Bool {
-                now > waiter.deadline
-            }
-            var timedOut: [Waiter] = []
-            for (key, queue) in state.queues where queue.waiting.contains(where: hasTimedOut) {
-                timedOut += queue.waiting.filter(hasTimedOut)
-                state.queues[key]?.waiting.removeAll(where: hasTimedOut)
-            }
-            return (state.queues.map { (key: $0.key, holder: $0.value.holder, since: $0.value.since) }, timedOut)
+        let (queues, timedOut) = state.withLock { state in
+            let timedOut = state.removeTimedOutWaiters(at: now)
+            return (Array(state.queues), timedOut)
         }
         for waiter in timedOut {
-            waiter.continuation.resume(returning: 0)
+            waiter.continuation.resume(returning: Self.noLock)
         }
-        for (key, holder, since) in holders where holder.lock?.hasExpired(at: now) ?? (now - since > Self.updateLockTimeout) {
-            release(key, holder.token)
+        for (key, queue) in queues where queue.isOverdue(at: now) {
+            release(key, queue.holder.token)
         }
     }
 
     /// Resumes all waiters without granting them a lock.
     package func stop() {
-        let waiting = update { exchange(&$0, with: State(isStopped: true)).queues.values.flatMap(\.waiting) }
+        let waiting = update { state in
+            let before = exchange(&state, with: State(isStopped: true))
+            return before.queues.values.flatMap(\.waiting)
+        }
         for waiter in waiting {
-            waiter.continuation.resume(returning: 0)
+            waiter.continuation.resume(returning: Self.noLock)
         }
     }
 
@@ -206,9 +243,10 @@ package final class UpdateQueue: WaitQueue {
         await withUnsafeContinuation { (continuation: UnsafeContinuation<UInt64, Never>) in
             let granted: UInt64? = update { state in
                 let current = state.queues[key]?.holder
-                guard current != nil || createsQueue, !state.isStopped else { return 0 }
+                guard !state.isStopped else { return Self.noLock }
+                guard current != nil || createsQueue else { return Self.noLock }
                 if let lock, state.requests[lock.token]?.isAborted == true {
-                    return 0
+                    return Self.noLock
                 }
                 // The transaction may already hold the lock, because it repeats its request if the response was lost.
                 if let lock, current?.token == lock.token {
@@ -232,6 +270,7 @@ package final class UpdateQueue: WaitQueue {
         }
     }
 
+    /// Changes the state, and publishes its counts to the atomics.
     private func update<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
         state.withLock { state in
             let result = body(&state)
@@ -239,14 +278,6 @@ package final class UpdateQueue: WaitQueue {
             lockCount.store(state.lockCount, ordering: .relaxed)
             return result
         }
-    }
-
-    /// Locks keys in the given order. Returns false if the lock's deadline passes first.
-    package func acquire(_ keys: [HashedKey], _ lock: KeyLock) async -> Bool {
-        for key in keys {
-            guard await acquire(key.bytes, lock) else { return false }
-        }
-        return true
     }
 }
 
@@ -267,7 +298,8 @@ package struct KeyLock: Sendable {
 
     /// Returns a random token. Its top bit is set, so it cannot equal the number of an update lock.
     package static func makeToken() -> UInt64 {
-        PeerRandom.number(in: 1 << 63...UInt64.max)
+        let topBit: UInt64 = 1 << 63
+        return PeerRandom.number(in: topBit...UInt64.max)
     }
 
     package func hasExpired(at now: Int64) -> Bool {

@@ -21,11 +21,14 @@ final class WriteFence: Sendable {
     /// - Parameter send: Sends the request, which must carry the given start time and fence.
     @inline(__always)
     func attempt(at clock: ClusterClock, _ send: (_ startStamp: Stamp, _ fence: Stamp) async -> Response) async -> Response {
-        let startStamp = clock.nextReading(above: 0)
-        let response = await send(Stamp(clock: startStamp, origin: 0), Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0))
+        let start = clock.nextReading(above: 0)
+        let fenceStamp = Stamp(clock: lastUnanswered.load(ordering: .relaxed), origin: 0)
+        let response = await send(Stamp(clock: start, origin: 0), fenceStamp)
+
+        guard case .unanswered(let failure) = response, failure == .closed || failure == .timedOut else { return response }
         // Ignore a start time that is now in the future, which happens if the clock moved backwards during the attempt.
-        if case .unanswered(let failure) = response, failure == .closed || failure == .timedOut, startStamp <= clock.reading() {
-            lastUnanswered.max(startStamp, ordering: .relaxed)
+        if start <= clock.reading() {
+            lastUnanswered.max(start, ordering: .relaxed)
         }
         return response
     }

@@ -11,8 +11,9 @@ package final class LeaseKeeper: Sendable {
     let duration: Duration
     private let writeDuration: Duration
     package let isolationTimeout: Duration
-    /// `validUntil` is when reads must stop, and `writableUntil` is when writes must stop. Both are in monotonic milliseconds.
+    /// The time at which reads must stop, in monotonic milliseconds.
     private let validUntil = Atomic<UInt64>(0)
+    /// The time at which writes must stop, in monotonic milliseconds.
     private let writableUntil = Atomic<UInt64>(0)
     private let publishedGeneration = Atomic<UInt64>(0)
 
@@ -52,7 +53,8 @@ package final class LeaseKeeper: Sendable {
     /// The caller can then be sure that they had no effect.
     func isCutOff(from other: PeerID) -> Bool {
         guard !cluster.isObserver, hasLapsed, let connection = cluster.directory.connection(to: other) else { return false }
-        return ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds > duration.nanosecondsSaturating / 2
+        let idleNanoseconds = ClusterClock.monotonicNanoseconds - connection.lastReceivedNanoseconds
+        return idleNanoseconds > duration.nanosecondsSaturating / 2
     }
 
     /// Makes the lease permanent, for a peer that runs without a network.
@@ -81,7 +83,8 @@ package final class LeaseKeeper: Sendable {
             return state.lease.generation != before
         }
         if hasChanged {
-            onChange.withLock(\.self)?()
+            let callback = onChange.withLock { $0 }
+            callback?()
         }
     }
 
@@ -121,7 +124,10 @@ package final class LeaseKeeper: Sendable {
         let interval = TimeAmount(writeDuration / Self.renewalsPerWriteDuration)
         // The timer cancels itself, because its event loop may have been shut down by the time that this task is cancelled.
         group.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] timer in
-            guard let self, !isCancelled.withLock(\.self) else { return timer.cancel() }
+            guard let self, !isCancelled.withLock(\.self) else {
+                timer.cancel()
+                return
+            }
             sendRenewals()
         }
         await ChangeSignal().wait { false }
@@ -130,8 +136,9 @@ package final class LeaseKeeper: Sendable {
 
     private func logIsolation(to logger: Logger) {
         let isNew = state.withLock { state in
-            state.lease.status == .heldInIsolation
-                && exchange(&state.loggedGeneration, with: state.lease.generation) != state.lease.generation
+            guard state.lease.status == .heldInIsolation, state.loggedGeneration != state.lease.generation else { return false }
+            state.loggedGeneration = state.lease.generation
+            return true
         }
         guard isNew else { return }
         logger.notice("Continuing without a majority of the cluster; if the other peers return, their values replace those written here")
@@ -152,7 +159,7 @@ package final class LeaseKeeper: Sendable {
             // renewal has a deadline, so renewals cannot pile up.
             connection.call(Message(.renewLease), until: deadline, ignoresRequestLimit: true) { [weak self] response in
                 if response.status == .ok {
-                    self?.update { $0.renew(by: voter, sentAt: sentAt, now: $1) }
+                    self?.update { lease, now in lease.renew(by: voter, sentAt: sentAt, now: now) }
                 }
             }
         }

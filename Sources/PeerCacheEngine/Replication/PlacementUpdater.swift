@@ -4,6 +4,9 @@ package final class PlacementUpdater: Sendable {
     package static let copiesMax = 7
     /// The number of copies to assume if this peer has no primary-backup cache. Such a peer still holds slots for other peers' caches.
     package static let defaultCopies = 2
+    /// After building a placement, the updater pauses for this multiple of the build's duration, up to a limit. See ``followMembers(_:)``.
+    private static let pauseFactor: Int64 = 9
+    private static let pauseNanosecondsMax: Int64 = 100_000_000
 
     private let lock = Lock(())
     private let cluster: Cluster
@@ -46,7 +49,10 @@ package final class PlacementUpdater: Sendable {
     package func update(view: MembershipView) -> Bool {
         lock.withLock { _ in
             let before = cluster.routing
-            guard before.view.map({ $0.version < view.version }) ?? true else { return false }  // Ignore an older list that arrives late.
+            // Ignore an older list that arrives late.
+            if let current = before.view, current.version >= view.version {
+                return false
+            }
             cluster.directory.updateMembers(view.members.map(\.record.id), nowNanoseconds: ClusterClock.monotonicNanoseconds)
             let hasChanged = before.view?.digest != view.digest
             guard let placement = hasChanged ? placement(of: view) : before.placement else { return false }
@@ -54,7 +60,7 @@ package final class PlacementUpdater: Sendable {
                 lostSlots.update(view, after: before, now: cluster.milliseconds)
             }
             publish(Routing(placement: placement, me: cluster.me, view: view), isNew: hasChanged)
-            replicator.lease.update { $0.update(view, now: $1) }
+            replicator.lease.update { lease, now in lease.update(view, now: now) }
             return hasChanged
         }
     }
@@ -143,22 +149,28 @@ package final class PlacementUpdater: Sendable {
                     elapsed = ClusterClock.monotonicNanoseconds - startedAt
                 }
             }
-            try? await ClusterClock.sleep(for: .nanoseconds(min(9 * elapsed, 100_000_000)))
+            let pause = min(Self.pauseFactor * elapsed, Self.pauseNanosecondsMax)
+            try? await ClusterClock.sleep(for: .nanoseconds(pause))
         }
     }
 
     /// Notifies waiting operations when this peer has joined. A peer has joined when discovery is done and the placement includes every
     /// discovered peer. An observer is joined only while it knows a member, so on an observer this method runs until it is cancelled.
     package func followDiscovery(_ transport: PeerTransport) async {
-        guard cluster.isObserver else {
-            let hasJoined = await cluster.changes.wait {
-                !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
-            }
-            if hasJoined {
-                replicator.lease.update { $0.join(now: $1) }
-            }
-            return cluster.lifecycle.setJoined(hasJoined)
+        if cluster.isObserver {
+            await followPlacementAsObserver()
+            return
         }
+        let hasJoined = await cluster.changes.wait {
+            !transport.isSearching && transport.view?.digest == cluster.routing.view?.digest
+        }
+        if hasJoined {
+            replicator.lease.update { lease, now in lease.join(now: now) }
+        }
+        cluster.lifecycle.setJoined(hasJoined)
+    }
+
+    private func followPlacementAsObserver() async {
         while !Task.isCancelled {
             if await cluster.changes.wait(for: { !cluster.routing.placement.isEmpty }) {
                 cluster.lifecycle.setJoined(true)

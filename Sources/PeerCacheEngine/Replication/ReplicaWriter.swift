@@ -14,7 +14,8 @@ package final class ReplicaWriter: Sendable {
 
     package func otherReplicas(_ hash: UInt64) -> [PeerID] {
         let routing = cluster.routing
-        return cache.copies == 1 ? [] : routing.replicas(hash, copies: cache.copies).filter { $0 != routing.me }
+        guard cache.copies != 1 else { return [] }
+        return routing.replicas(hash, copies: cache.copies).filter { $0 != routing.me }
     }
 
     /// Sends a write to the replicas without waiting for acknowledgements.
@@ -33,12 +34,12 @@ package final class ReplicaWriter: Sendable {
         if content.large != nil {
             // Wait for the replicas to acknowledge a large value. ``ReplicationTracker`` cannot verify its delivery, because the value is
             // sent in chunks and the tracker's request could arrive before the last chunk.
-            let isStarted = cluster.tasks.start { [self] in
+            let task = cluster.tasks.start { [self] in
                 let timeout = cluster.requestTimeout
                 _ = await replicateAndWait(content, of: key, stamp: stamp, by: others.count, of: others, within: timeout)
                 writes.replication.endWrite(bufferIndex)
             }
-            if isStarted != nil {
+            if task != nil {
                 return
             }
         }
@@ -58,11 +59,11 @@ package final class ReplicaWriter: Sendable {
     ) async -> Bool {
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
         if replicas.count == 1 {
-            return await replicate(content, of: key, stamp: stamp, replicas[0], within: timeout)
+            return await replicate(content, of: key, stamp: stamp, to: replicas[0], within: timeout)
         }
         return await withTaskGroup(of: Bool.self) { group in
             for replica in replicas {
-                group.addTask { await self.replicate(content, of: key, stamp: stamp, replica, within: timeout) }
+                group.addTask { await self.replicate(content, of: key, stamp: stamp, to: replica, within: timeout) }
             }
             var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
             for await isConfirmed in group {
@@ -114,7 +115,7 @@ package final class ReplicaWriter: Sendable {
                             content,
                             of: key,
                             stamp: stamp,
-                            replica,
+                            to: replica,
                             within: timeout,
                             isAbandoned: isAbandoned
                         )
@@ -130,7 +131,9 @@ package final class ReplicaWriter: Sendable {
             }
         }
         cluster.counters.add(.copiesSent, UInt64(replicas.count))
-        if cluster.tasks.start(replicateToAll) == nil {
+
+        let task = cluster.tasks.start(replicateToAll)
+        if task == nil {
             await replicateToAll()
         }
         var confirmations = WriteConfirmations(needed: count, replicas: replicas.count)
@@ -147,7 +150,7 @@ package final class ReplicaWriter: Sendable {
         _ content: Content,
         of key: HashedKey,
         stamp: Stamp,
-        _ replica: PeerID,
+        to replica: PeerID,
         within timeout: Duration,
         isAbandoned: (@Sendable () -> Bool)? = nil
     ) async -> Bool {
@@ -158,22 +161,25 @@ package final class ReplicaWriter: Sendable {
         // the tracker's request could arrive before the value's last chunk.
         case .unanswered(.cancelled) where content.large == nil, .unanswered(.timedOut) where content.large == nil:
             writes.replication.sent(key.hash, to: replica)
+            return false
         default:
-            let result =
-                response.status.map { WriteConfirmations.Response($0, needsEntry: !content.isRemoval && !hasExpired(content, stamp)) }
-                ?? .missed
+            var result = WriteConfirmations.Response.missed
+            if let status = response.status {
+                let needsEntry = !content.isRemoval && !hasExpired(content, stamp)
+                result = WriteConfirmations.Response(status, needsEntry: needsEntry)
+            }
             if result == .missed {
                 replicator.missed(key.hash, by: replica)
             }
             return result == .confirmed
         }
-        return false
     }
 
     /// Returns whether the value has expired or will expire within 128 ms. Replicas need not keep such a value. The margin exists because a
     /// store can expire a value 64 ms too early, and the peers' clocks can differ by another 64 ms.
     private func hasExpired(_ content: Content, _ stamp: Stamp) -> Bool {
         guard case .value(_, let ttl?, _, _) = content else { return false }
-        return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: cluster.clock.tick().later(by: 1)) == nil
+        let nextTick = cluster.clock.tick().later(by: 1)
+        return Lifetime.expiry(of: stamp, ttl: ttl, staleWindow: cache.staleWindow, now: nextTick) == nil
     }
 }

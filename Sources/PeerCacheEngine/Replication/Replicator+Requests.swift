@@ -6,6 +6,7 @@ extension Replicator {
     package static let transferTimeout = RequestTimeout(.seconds(10))
     /// The maximum number of attempts to fetch a value that is too large for a transfer batch.
     private static let fetchesMax = 5
+    private static let fetchRetryDelay = Duration.milliseconds(50)
 
     package func send(_ request: ReplicaMachine.Request, of other: PeerID, call: ReplicaMachine.CallID) async -> ReplicaMachine.Response {
         switch request {
@@ -23,13 +24,15 @@ extension Replicator {
     }
 
     private func requestReport(_ encodedRequest: [UInt8], _ placement: UInt64, _ other: PeerID) async -> ReplicaMachine.Response {
-        switch await cluster.call(other, Message(.slotReport(placement: placement), body: encodedRequest), timeout: Self.transferTimeout) {
+        let message = Message(.slotReport(placement: placement), body: encodedRequest)
+        let response = await cluster.call(other, message, timeout: Self.transferTimeout)
+        switch response {
         case .body(let report):
-            report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
+            return report.withUnsafeReadableBytes { slotExchange.readReport($0, clear: clear) }
         case .notOwner:
-            .placementMismatch
+            return .placementMismatch
         default:
-            .none
+            return .none
         }
     }
 
@@ -41,20 +44,21 @@ extension Replicator {
     }
 
     package var slotExchange: SlotExchange {
-        let caches = caches.all.map {
+        let exchangedCaches = caches.all.map { cache in
             SlotExchange.Cache(
-                index: $0.index,
-                name: $0.descriptor.nameBytes,
-                copies: $0.descriptor.options.copies,
-                ackedBy: self.caches.lowestAckedBy(of: $0),
-                quorumSizes: $0.descriptor.quorumSizes,
-                isReloadable: $0.sourceLoader.isReloadable,
-                secret: $0.descriptor.secret
+                index: cache.index,
+                name: cache.descriptor.nameBytes,
+                copies: cache.descriptor.options.copies,
+                ackedBy: caches.lowestAckedBy(of: cache),
+                quorumSizes: cache.descriptor.quorumSizes,
+                isReloadable: cache.sourceLoader.isReloadable,
+                secret: cache.descriptor.secret
             )
         }
         let routing = cluster.routing
-        return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: caches, now: cluster.clock.tick()) {
-            self.cluster.clock.accepts($0)
+        let now = cluster.clock.tick()
+        return SlotExchange(store: store, me: routing.me, placement: routing.placement, caches: exchangedCaches, now: now) { stamp in
+            self.cluster.clock.accepts(stamp)
         }
     }
 
@@ -74,6 +78,7 @@ extension Replicator {
             return .placementMismatch
         }
         guard case .body(let batch) = response else { return .none }
+
         // The batch is applied under the machine's lock, so that it cannot replace a slot whose transfer has just been cancelled.
         var modes: [Slot: BatchMode] = [:]
         let applied = state.withLock { state -> TransferBatchResult? in
@@ -84,6 +89,7 @@ extension Replicator {
             return batch.withUnsafeReadableBytes { slotExchange.apply($0, request: pull, modes: modes) }
         }
         guard let applied else { return .placementMismatch }
+
         // Invalidate near-cache entries for merged slots. Nothing else would, because a merge changes values but not their owner.
         let merged = pull.slots.filter { modes[$0]?.isDiverged == true }
         merged.forEach(coherence.repaired)
@@ -118,46 +124,53 @@ extension Replicator {
     /// Fetches a value that was too large for a transfer batch. If the other peer lacks it, this drops any older local value.
     /// - Returns: The number of bytes fetched, or `nil` if the other peer did not respond.
     private func fetch(_ deferred: TransferBatchResult.Deferred, from other: PeerID) async -> Int? {
-        let key = deferred.key
-        let stamp = deferred.stamp
-        let version = deferred.version
-        guard let cache = caches.byIndex[key.cache] else { return 0 }
-        let hashedKey = cache.descriptor.key(key.bytes)
-        let hash = hashedKey.hash
-        var fetched = FetchResult.unknown
-        // Retry, because a request can time out behind many other large values.
-        for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
-            fetched = await cluster.fetch(hashedKey, of: cache.descriptor, from: other, timeout: Self.requestTimeout, orExpired: true)
-            guard case .unknown = fetched else { break }
-            guard (try? await ClusterClock.sleep(for: .milliseconds(50))) != nil else { break }
+        guard let cache = caches.byIndex[deferred.key.cache] else { return 0 }
+        let key = cache.descriptor.key(deferred.key.bytes)
+        let id = cache.descriptor.id(key.hash)
+        let fetched = await fetchWithRetries(key, of: cache.descriptor, from: other)
+
+        if case .unknown = fetched {
+            // The other peer may have crashed before it acknowledged this value, so a primary-backup cache keeps the older one. A strict
+            // cache keeps its watermark just below the value's stamp, so that the value itself can still be stored later.
+            if cache.descriptor.isStrict {
+                dropEntry(olderThan: deferred, id: id, watermark: deferred.stamp.predecessor)
+            }
+            return nil
         }
-        if case .found(let found) = fetched, (cache.descriptor.version(of: found), found.stamp) >= (version, stamp) {
-            let ttl = found.stamp == stamp ? deferred.ttlMilliseconds.map(Duration.init(milliseconds:)) : cache.entries.ttl(of: found)
-            cache.entries.applyReplicated(found, as: hashedKey, ttl: ttl)
+
+        if case .found(let found) = fetched, (cache.descriptor.version(of: found), found.stamp) >= (deferred.version, deferred.stamp) {
+            let ttl: Duration?
+            if found.stamp == deferred.stamp {
+                ttl = deferred.ttlMilliseconds.map(Duration.init(milliseconds:))
+            } else {
+                ttl = cache.entries.ttl(of: found)
+            }
+            cache.entries.applyReplicated(found, as: key, ttl: ttl)
             return found.bytes.readableBytes
         }
-        // The other peer may have crashed before it acknowledged this value, so keep the older one. The caller retries otherwise.
-        if case .unknown = fetched, cache.descriptor.quorumSizes == nil {
-            return nil
-        }
-        // The value was not fetched, so raise the watermark to reject older writes that arrive late. If the other peer did not respond,
-        // keep the watermark just below the value's stamp, so that the value itself can still be stored later.
-        let watermark =
-            if case .unknown = fetched {
-                stamp.predecessor
-            } else {
-                stamp
-            }
-        store.raiseWatermark(for: cache.descriptor.id(hash), to: watermark)
-        key.bytes.withUnsafeBytes { bytes in
-            guard store.wouldAccept(cache.descriptor.id(hash), bytes.bytes, stamp: stamp, version: version) else { return }
-            _ = store.drop(cache.descriptor.id(hash), bytes.bytes, below: version > 0 ? nil : stamp)
-        }
-        if case .unknown = fetched {
-            return nil
-        }
-        store.recordFailedTransfer(of: cache.descriptor.id(hash), now: cluster.clock.tick())
+
+        dropEntry(olderThan: deferred, id: id, watermark: deferred.stamp)
+        store.recordFailedTransfer(of: id, now: cluster.clock.tick())
         return 0
+    }
+
+    /// Fetches a value, and retries because a request can time out behind many other large values.
+    private func fetchWithRetries(_ key: HashedKey, of cache: CacheDescriptor, from other: PeerID) async -> FetchResult {
+        for _ in 0..<Self.fetchesMax where cluster.directory.connection(to: other) != nil {
+            let fetched = await cluster.fetch(key, of: cache, from: other, timeout: Self.requestTimeout, orExpired: true)
+            guard case .unknown = fetched else { return fetched }
+            guard (try? await ClusterClock.sleep(for: Self.fetchRetryDelay)) != nil else { break }
+        }
+        return .unknown
+    }
+
+    /// Drops the local entry that an unfetched value would have replaced, and raises the watermark to reject older writes that arrive late.
+    private func dropEntry(olderThan deferred: TransferBatchResult.Deferred, id: KeyID, watermark: Stamp) {
+        store.raiseWatermark(for: id, to: watermark)
+        deferred.key.bytes.withUnsafeBytes { key in
+            guard store.wouldAccept(id, key.bytes, stamp: deferred.stamp, version: deferred.version) else { return }
+            _ = store.drop(id, key.bytes, below: deferred.version > 0 ? nil : deferred.stamp)
+        }
     }
 
     /// Runs an anti-entropy comparison. `body` must skip the slots for which `isComparable` returns `false`.
@@ -179,33 +192,33 @@ extension Replicator {
     }
 
     private func compare(_ buckets: [BucketIndex], _ other: PeerID) async -> ReplicaMachine.Response {
-        guard let summaries = comparing({ slotExchange.summaries(of: buckets, for: other, isComparable: $0) }) else { return .none }
+        let summaries = comparing { isComparable in slotExchange.summaries(of: buckets, for: other, isComparable: isComparable) }
+        guard let summaries else { return .none }
         if summaries.isEmpty {
             return .differ([])
         }
         // Skip a stalled connection. Comparison requests would fill its queue and leave no room for the application's requests.
         guard let connection = cluster.directory.connection(to: other), !connection.isStalled else { return .none }
         let message = Message(.compare, body: PayloadEncoder.compare(summaries))
-        guard case .body(let body) = await cluster.call(other, message, timeout: Self.requestTimeout),
-            let buckets = body.withUnsafeReadableBytes({ try? PayloadDecoder.differences($0) })
-        else { return .none }
-        return .differ(buckets)
+        let response = await cluster.call(other, message, timeout: Self.requestTimeout)
+        guard case .body(let body) = response else { return .none }
+        guard let differing = body.withUnsafeReadableBytes({ try? PayloadDecoder.differences($0) }) else { return .none }
+        return .differ(differing)
     }
 
     private func repair(_ bucket: BucketIndex, _ other: PeerID) async -> ReplicaMachine.Response {
         guard let slot = Slot(index: bucket.slot) else { return .none }
         let message = Message(.pull(), body: PayloadEncoder.pull(PullRequest(only: bucket)))
-        guard case .body(let batch) = await cluster.call(other, message, timeout: Self.requestTimeout),
-            let connection = cluster.directory.connection(to: other)
-        else { return .none }
+        let response = await cluster.call(other, message, timeout: Self.requestTimeout)
+        guard case .body(let batch) = response, let connection = cluster.directory.connection(to: other) else { return .none }
+
         let caches = caches.byIndex
         var allSent = true
         let result = batch.withUnsafeReadableBytes { bytes in
             slotExchange.repair(bucket, with: bytes, of: other) { id, key, info, value in
                 guard let cache = caches[id.cache] else { return }
-                let isSent = connection.post(
-                    cache.descriptor.message(.replicate(info.stamp), key: Array(key), content: Content(info, value))
-                )
+                let entry = cache.descriptor.message(.replicate(info.stamp), key: Array(key), content: Content(info, value))
+                let isSent = connection.post(entry)
                 cluster.counters.add(isSent ? .entriesShipped : .copiesDropped)
                 allSent = allSent && isSent
             }
@@ -215,6 +228,7 @@ extension Replicator {
         cluster.counters.add(.bytesPulled, UInt64(result.bytes))
         guard allSent else { return .none }
         cluster.counters.add(.bucketsRepaired)
+
         var bytes = result.bytes
         var isComplete = true
         for deferred in result.deferred {
@@ -235,9 +249,13 @@ extension Content {
         let ttl = info.ttlMilliseconds.map(Duration.init(milliseconds:))
         if info.isAbsence {
             self = .absence(ttl: ttl ?? .zero)
+            return
+        }
+        let (tags, value) = info.split(bytes)
+        if info.isTombstone {
+            self.init(ContentView.tombstone(version: SourceVersion.read(value)))
         } else {
-            let (tags, value) = info.split(bytes)
-            self.init(info.isTombstone ? .tombstone(version: SourceVersion.read(value)) : .value(value, ttl: ttl, .explicit, tags: tags))
+            self.init(ContentView.value(value, ttl: ttl, .explicit, tags: tags))
         }
     }
 }

@@ -2,48 +2,20 @@
 extension Replicator {
     func serve(_ message: IncomingMessage, _ callers: RemoteCallers) {
         let reply = message.reply
-        let requester = reply.connection.peer
-        /// If `body` returns nil, the request is refused and its sender asks again later.
-        func respondInTask(_ body: @escaping @Sendable () -> [UInt8]?) {
-            callers.offload(reply.connection) { [cluster] in reply.send(body().map { .body(ByteBuffer(bytes: $0)) } ?? cluster.notOwner) }
-        }
         do throws(WireError) {
             switch message.request {
             case .slotReport(let placement):
-                // Report only if both peers have the same placement. The requester can then be sure that this peer has stopped accepting
-                // writes for the slots that it no longer owns.
-                let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body)
-                let deadline = message.deadline
-                respondInTask { [self] in
-                    guard cluster.routing.digest == placement else { return nil }
-                    if isMissed {
-                        handle(.missed(slots, reportedBy: requester))
-                    }
-                    return respond(to: slots, of: requester, placement: placement, until: deadline).map { slotExchange.encode($0) }
-                }
+                try serveReport(message, placement: placement, callers: callers)
             case .compare:
-                let summaries = try PayloadDecoder.compare(message.body)
-                respondInTask { [self] in
-                    comparing { PayloadEncoder.differences(slotExchange.differences(from: summaries, of: requester, isComparable: $0)) }
-                }
+                try serveComparison(message, callers: callers)
             case .pull(let isTakeover, let withExpired, let since, let placement):
                 let pull = try PayloadDecoder.pull(message.body)
-                guard isTakeover else {
-                    return send(pull, reply, withExpired: withExpired)
-                }
-                // Send only the slots that ``ReplicaMachine`` holds. The store may hold other slots, but only for strict caches. If those
-                // slots were sent, the requester would conclude that they have no primary-backup entries.
-                callers.offload(reply.connection) { [self] in
-                    func sendable() -> PullRequest? {
-                        state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
+                if isTakeover {
+                    callers.offload(reply.connection) { [self] in
+                        serveTakeover(pull, reply, withExpired: withExpired, since: since, placement: placement)
                     }
-                    guard let part = sendable() else {
-                        return reply.send(cluster.notOwner)
-                    }
-                    if part.slots.isEmpty {
-                        return reply.reject(.notReplica)
-                    }
-                    send(part, reply, withExpired: withExpired, since: since) { sendable()?.slots.count ?? 0 >= part.slots.count }
+                } else {
+                    send(pull, reply, withExpired: withExpired)
                 }
             default:
                 reply.reject(.unsupported)
@@ -53,11 +25,76 @@ extension Replicator {
         }
     }
 
+    /// Sends a slot report, but only if both peers have the same placement. The requester can then be sure that this peer has stopped
+    /// accepting writes for the slots that it no longer owns.
+    private func serveReport(_ message: IncomingMessage, placement: UInt64, callers: RemoteCallers) throws(WireError) {
+        let (slots, isMissed) = try PayloadDecoder.reportRequest(message.body)
+        let requester = message.reply.connection.peer
+        let deadline = message.deadline
+        respondInTask(message.reply, callers: callers) { [self] in
+            guard cluster.routing.digest == placement else { return nil }
+            if isMissed {
+                handle(.missed(slots, reportedBy: requester))
+            }
+            guard let report = respond(to: slots, of: requester, placement: placement, until: deadline) else { return nil }
+            return slotExchange.encode(report)
+        }
+    }
+
+    private func serveComparison(_ message: IncomingMessage, callers: RemoteCallers) throws(WireError) {
+        let summaries = try PayloadDecoder.compare(message.body)
+        let requester = message.reply.connection.peer
+        respondInTask(message.reply, callers: callers) { [self] in
+            comparing { isComparable in
+                let differences = slotExchange.differences(from: summaries, of: requester, isComparable: isComparable)
+                return PayloadEncoder.differences(differences)
+            }
+        }
+    }
+
+    /// Sends only the slots that ``ReplicaMachine`` holds. The store may hold other slots, but only for strict caches. If those slots were
+    /// sent, the requester would conclude that they have no primary-backup entries.
+    private func serveTakeover(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64, placement: UInt64) {
+        let requester = reply.connection.peer
+        func sendablePart() -> PullRequest? {
+            state.withLock { $0.machine.sendablePart(of: pull, to: requester, placement: placement) }
+        }
+
+        guard let part = sendablePart() else {
+            reply.send(cluster.notOwner)
+            return
+        }
+        if part.slots.isEmpty {
+            reply.reject(.notReplica)
+            return
+        }
+        send(part, reply, withExpired: withExpired, since: since) {
+            let stillSendableCount = sendablePart()?.slots.count ?? 0
+            return stillSendableCount >= part.slots.count
+        }
+    }
+
+    /// - Parameter makeBody: Returns the body of the response. If it returns `nil`, the request is refused and its sender asks again later.
+    private func respondInTask(_ reply: Reply, callers: RemoteCallers, makeBody: @escaping @Sendable () -> [UInt8]?) {
+        callers.offload(reply.connection) { [cluster] in
+            if let body = makeBody() {
+                reply.send(.body(ByteBuffer(bytes: body)))
+            } else {
+                reply.send(cluster.notOwner)
+            }
+        }
+    }
+
     /// - Parameter isValid: Called after the batch has been read. If it returns `false`, the other peer must retry.
     private func send(_ pull: PullRequest, _ reply: Reply, withExpired: Bool, since: UInt64 = 0, if isValid: () -> Bool = { true }) {
         guard let batch = slotExchange.transferBatch(pull, withExpired: withExpired, since: since) else {
-            return reply.reject(.notReplica)
+            reply.reject(.notReplica)
+            return
         }
-        reply.send(isValid() ? .body(ByteBuffer(bytes: batch)) : .rejected(.overloaded))
+        guard isValid() else {
+            reply.send(.rejected(.overloaded))
+            return
+        }
+        reply.send(.body(ByteBuffer(bytes: batch)))
     }
 }

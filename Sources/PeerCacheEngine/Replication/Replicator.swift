@@ -17,6 +17,8 @@ package final class Replicator: Sendable {
         var isWakeUpScheduled = false
     }
 
+    private static let busyTickInterval = Duration.milliseconds(10)
+
     package let state: Lock<State>
     /// The number of reads that were forwarded to another member during a takeover and are waiting for its response.
     let forwardedReads = Atomic(0)
@@ -50,7 +52,9 @@ package final class Replicator: Sendable {
         self.lease = lease
         self.coherence = coherence
         state = Lock(State(machine: ReplicaMachine(configuration, me: cluster.me)))
-        lease.onChange.withLock { $0 = { [weak self] in self?.wake() } }
+        lease.onChange.withLock { onChange in
+            onChange = { [weak self] in self?.wake() }
+        }
     }
 
     /// Returns the slot's availability without locking. This ignores the ownership lease, so requests use ``isServing(_:)`` instead.
@@ -102,12 +106,14 @@ package final class Replicator: Sendable {
 
     /// Makes the machine process the inbox and any lease changes now, instead of at the next tick.
     func wake() {
-        guard !inbox.withLock({ exchange(&$0.isWakeUpScheduled, with: true) }) else { return }
+        let wasScheduled = inbox.withLock { exchange(&$0.isWakeUpScheduled, with: true) }
+        guard !wasScheduled else { return }
         cluster.tasks.start { self.tick() }
     }
 
     private func markMisses(_ state: inout State) {
-        for (replica, slots) in inbox.withLock({ exchange(&$0.misses, with: [:]) }) {
+        let misses = inbox.withLock { exchange(&$0.misses, with: [:]) }
+        for (replica, slots) in misses {
             for slot in slots.slots {
                 state.machine.markDirty(slot, at: replica)
             }
@@ -139,8 +145,7 @@ package final class Replicator: Sendable {
     ///   time left for current ones.
     package func respond(to slots: SlotSet, of requester: PeerID, placement: UInt64, until deadline: Int64) -> SlotReport? {
         var calls: [ReplicaMachine.Effect] = []
-        defer { send(calls) }
-        return state.withLock { state in
+        let report = state.withLock { state -> SlotReport? in
             guard state.machine.digest == placement, ClusterClock.monotonicNanoseconds < deadline else { return nil }
             markMisses(&state)
             lease.reportChanges { calls += step($0, &state) }
@@ -149,6 +154,8 @@ package final class Replicator: Sendable {
             apply(effects, state)
             return response
         }
+        send(calls)
+        return report
     }
 
     package func run() async {
@@ -156,14 +163,16 @@ package final class Replicator: Sendable {
             tick()
 
             let isBusy = state.withLock { $0.machine.isBusy }
-            try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: isBusy ? Self.busyTickInterval : ClusterClock.untilNextTick)
         }
     }
 
     private func tick() {
         let (failedCalls, demanded) = inbox.withLock { inbox in
             inbox.isWakeUpScheduled = false
-            return (exchange(&inbox.failedCalls, with: []), exchange(&inbox.demanded, with: SlotSet()))
+            let failedCalls = exchange(&inbox.failedCalls, with: [])
+            let demanded = exchange(&inbox.demanded, with: SlotSet())
+            return (failedCalls, demanded)
         }
         for id in failedCalls {
             handle(.answered(id, .none))
@@ -197,8 +206,9 @@ package final class Replicator: Sendable {
         if effects.isEmpty {
             return
         }
-        let caches = caches.all.filter { $0.descriptor.quorumSizes == nil }.map {
-            (index: $0.index, copies: $0.descriptor.options.copies, ackedBy: self.caches.lowestAckedBy(of: $0))
+        let primaryBackupCaches = caches.all.filter { !$0.descriptor.isStrict }
+        let caches = primaryBackupCaches.map { cache in
+            (index: cache.index, copies: cache.descriptor.options.copies, ackedBy: self.caches.lowestAckedBy(of: cache))
         }
         let indices = caches.map(\.index)
         var lostSlots: [Slot] = []
@@ -227,7 +237,8 @@ package final class Replicator: Sendable {
     /// Discards the given caches' entries from a slot. If no primary-backup or strict cache needs the slot, frees the whole slot.
     package func discard(_ slot: Slot, _ state: State, of droppedCaches: [CacheIndex]) {
         guard hasReplica(slot) || state.voterSlots.values.contains(where: { $0.contains(slot) }) else {
-            return store.release(slot)
+            store.release(slot)
+            return
         }
         if !droppedCaches.isEmpty {
             store.release(slot) { droppedCaches.contains($0) }
@@ -238,7 +249,10 @@ package final class Replicator: Sendable {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
-                let task = cluster.tasks.start { self.handle(.answered(id, await self.send(request, of: other, call: id))) }
+                let task = cluster.tasks.start {
+                    let response = await self.send(request, of: other, call: id)
+                    self.handle(.answered(id, response))
+                }
                 if task == nil {
                     inbox.withLock { $0.failedCalls.append(id) }
                 }
@@ -279,10 +293,12 @@ package final class Replicator: Sendable {
     func sendRecentReads() {
         let routing = cluster.routing
         let caches = caches.byIndex
-        for notice in recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.descriptor.options.copies ?? 1 }) {
-            guard let cache = caches[notice.cache], let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled
-            else { continue }
-            connection.post(cache.descriptor.message(.reportReads, body: notice.hashes.withUnsafeBytes { Array($0) }))
+        let notices = recentReads.drain(routing.placement, me: routing.me, copies: { caches[$0]?.descriptor.options.copies ?? 1 })
+        for notice in notices {
+            guard let cache = caches[notice.cache] else { continue }
+            guard let connection = cluster.directory.connection(to: notice.replica), !connection.isStalled else { continue }
+            let body = notice.hashes.withUnsafeBytes { Array($0) }
+            connection.post(cache.descriptor.message(.reportReads, body: body))
         }
     }
 }

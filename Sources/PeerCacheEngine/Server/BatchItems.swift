@@ -2,18 +2,18 @@
 struct BatchItems: Sendable {
     /// The maximum size of the body. A body of this size is still small enough to be sent without chunking.
     static let bytesMax = 224 * 1024
+    private static let estimatedItemBytes = 128
 
+    private let withTags: Bool
     private var bytes: [UInt8] = []
     /// The lowest invalidation sequence number among the items. Zero forbids near-caching, so one zero forbids it for all items.
     private var near: UInt64?
 
     var isEmpty: Bool { bytes.isEmpty }
 
-    private let withTags: Bool
-
     init(count: Int, withTags: Bool) {
         self.withTags = withTags
-        bytes.reserveCapacity(count * 128)
+        bytes.reserveCapacity(count * Self.estimatedItemBytes)
     }
 
     mutating func append(unloaded index: Int) {
@@ -21,7 +21,8 @@ struct BatchItems: Sendable {
     }
 
     mutating func append(_ index: Int, _ value: UnsafeRawBufferPointer, _ metadata: WireItem.NearCacheMetadata?) {
-        if bytes.count + value.count + (metadata?.tags.bytes.count ?? 0) <= Self.bytesMax {
+        let tagByteCount = metadata?.tags.bytes.count ?? 0
+        if bytes.count + value.count + tagByteCount <= Self.bytesMax {
             WireItems.append(index, value, metadata, to: &bytes)
         }
     }
@@ -36,9 +37,11 @@ struct BatchItems: Sendable {
         }
         switch result {
         case .value(let loaded):
-            let tags = withTags ? loaded.tags : .empty
-            let metadata =
-                near == nil ? nil : WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            var metadata: WireItem.NearCacheMetadata?
+            if near != nil {
+                let tags = withTags ? loaded.tags : .empty
+                metadata = WireItem.NearCacheMetadata(stamp: loaded.stamp, ttlMilliseconds: loaded.ttlMilliseconds, tags: tags)
+            }
             loaded.bytes.withUnsafeReadableBytes { append(index, $0, metadata) }
         case .absent:
             if hasLoader {

@@ -22,36 +22,44 @@ package struct CacheRequest {
     func deferIfLocked(then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
         let queue = cache.owner.updateQueue
         guard queue.hasLocks else { return false }
-        var reads: [[UInt8]] = []
-        var write: [UInt8]?
-        var lockToken: UInt64?
         switch message.request {
         case .get, .getReplacement, .refresh, .reload:
-            reads = [key.bytes]
+            return deferRead(of: [key.bytes], in: queue, then: serve)
         case .getMany:
-            reads = WireKeys(message.body)?.map { Array($0) } ?? []
+            guard let keys = WireKeys(message.body) else { return false }
+            return deferRead(of: keys.map { Array($0) }, in: queue, then: serve)
         case .write, .removeOlder:
-            write = key.bytes
-        case .compareAndSet(_, _, let own, _):
-            write = key.bytes
-            lockToken = own
+            return deferWrite(lockToken: nil, in: queue, then: serve)
+        case .compareAndSet(_, _, let lockToken, _):
+            return deferWrite(lockToken: lockToken, in: queue, then: serve)
         default:
-            break
+            return false
         }
-        let locked = reads.filter(queue.blocksRead)
-        guard write.map({ queue.blocksWrite(of: $0, updateLock: lockToken) }) ?? !locked.isEmpty else { return false }
+    }
+
+    private func deferRead(of keys: [[UInt8]], in queue: UpdateQueue, then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
+        let lockedKeys = keys.filter(queue.blocksRead)
+        guard !lockedKeys.isEmpty else { return false }
+
         let deferred = DeferredMessage(message)
-        callers.start(reply) { [cache, callers, write, lockToken] in
-            func resume() {
-                deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) }
-            }
-            if let write {
-                return await queue.write(write, updateLock: lockToken, resume)
-            }
-            for key in locked {
+        callers.start(reply) { [cache, callers] in
+            for key in lockedKeys {
                 await queue.waitToRead(key)
             }
-            resume()
+            deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) }
+        }
+        return true
+    }
+
+    private func deferWrite(lockToken: UInt64?, in queue: UpdateQueue, then serve: @escaping @Sendable (CacheRequest) -> Void) -> Bool {
+        let keyBytes = key.bytes
+        guard queue.blocksWrite(of: keyBytes, updateLock: lockToken) else { return false }
+
+        let deferred = DeferredMessage(message)
+        callers.start(reply) { [cache, callers] in
+            await queue.write(keyBytes, updateLock: lockToken) {
+                deferred.withMessage { serve(CacheRequest($0, cache: cache, callers: callers)) }
+            }
         }
         return true
     }

@@ -94,7 +94,8 @@ package final class CacheResponder: Sendable {
     package func respondWithMiss(to request: CacheRequest) {
         let reply = request.reply
         guard resolver.hasSlot(request.hash) else {
-            return reply.reject(.notReplica)
+            reply.reject(.notReplica)
+            return
         }
         reply.send(.absent(known: entries.latestKnownStamp(request.view), ttlMilliseconds: entries.cachedAbsenceTTL(request.key)))
     }
@@ -114,18 +115,28 @@ package final class CacheResponder: Sendable {
             let respond: @Sendable () -> Void = { [self] in
                 defer { reply.connection.releaseReservation(bytes: byteCount) }
                 guard let found = entries.storedLargeValue(key, byteCount: byteCount, orExpired: orExpired), isStillValid() else {
-                    // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
-                    if missStatus == .noLoader, !replicator.isServing(key.hash) {
-                        return reply.send(cluster.notOwner)
-                    }
-                    return reply.send(missStatus == .absent ? .absent(known: entries.knownStamp(key)) : .rejected(missStatus))
+                    sendLateMiss(of: key, status: missStatus, to: reply)
+                    return
                 }
                 let near = usesNear ? sharing.share(key, found.stamp, with: reply.connection.peer) : 0
                 reply.send(.value(found, nearNumber: near, miss: miss), hasRoom: found.bytes.readableBytes <= byteCount)
             }
-            if cluster.tasks.start(respond) == nil {
+            let task = cluster.tasks.start(respond)
+            if task == nil {
                 respond()
             }
+        }
+    }
+
+    /// Responds to a request whose large value disappeared before it could be copied.
+    private func sendLateMiss(of key: HashedKey, status: ResponseStatus, to reply: Reply) {
+        // `noLoader` tells the caller that the key is certainly absent, so send it only if this peer still serves the slot.
+        if status == .noLoader, !replicator.isServing(key.hash) {
+            reply.send(cluster.notOwner)
+        } else if status == .absent {
+            reply.send(.absent(known: entries.knownStamp(key)))
+        } else {
+            reply.send(.rejected(status))
         }
     }
 

@@ -1,16 +1,30 @@
 /// Serves batch reads and batch writes from other peers.
 extension OwnerServer {
+    /// A key that is not stored, and its position in a `getMany` request.
+    private struct MissingKey {
+        let index: Int
+        let key: HashedKey
+    }
+
+    /// The byte that a `writeMany` response has for each pair. The caller retries a skipped pair individually.
+    private enum PairStatus: UInt8 {
+        case written = 0
+        case skipped = 1
+    }
+
     func serveGetMany(_ request: CacheRequest, usesNear: Bool) {
         guard let keys = WireKeys(request.message.body) else {
-            return request.reply.reject(.malformed)
+            request.reply.reject(.malformed)
+            return
         }
         let routing = cluster.routing
         let now = cluster.clock.tick()
         let reader = usesNear ? request.reply.connection.peer : nil
         let hashes = keys.map { cache.secret.hash($0) }
         statistics.counters.add(.served, UInt64(keys.count))
+
         var items = BatchItems(count: keys.count, withTags: usesNear)
-        var missing: [(index: Int, key: HashedKey)] = []
+        var missing: [MissingKey] = []
         for (index, bytes) in keys.enumerated() {
             if index % ByteStore.prefetchBatchSize == 0 {
                 store.prefetch(hashes[index...].prefix(ByteStore.prefetchBatchSize))
@@ -29,15 +43,7 @@ extension OwnerServer {
                     if keyLoader.isRefreshDue(key.hash, info) {
                         refreshStamp = info.stamp
                     }
-                    var metadata =
-                        usesNear ? WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: entries.millisecondsLeft(info)) : nil
-                    content.withUnsafeBytes { content in
-                        let (tags, value) = info.split(content)
-                        if usesNear, !tags.isEmpty {
-                            metadata?.tags = ValueTags(tags) ?? .tooMany
-                        }
-                        items.append(index, value, metadata)
-                    }
+                    append(info, content, at: index, to: &items, usesNear: usesNear)
                 }
                 return isStored ? () : nil
             }
@@ -49,54 +55,68 @@ extension OwnerServer {
             case .takingOver, .refused:
                 break  // The caller will retry this key individually.
             case .needsLoad:
-                missing.append((index, HashedKey(bytes: Array(bytes), hash: key.hash)))
+                missing.append(MissingKey(index: index, key: HashedKey(bytes: Array(bytes), hash: key.hash)))
             case .absent:
                 items.append(unloaded: index)
             }
         }
+
         if missing.isEmpty {
-            return items.send(request.reply)
+            items.send(request.reply)
+        } else {
+            loadMissing(missing, addingTo: items, request, usesNear: usesNear)
         }
-        loadMissing(missing, items, request, usesNear: usesNear)
+    }
+
+    /// Appends a stored entry to a response. `content` contains the entry's tags followed by its value.
+    private func append(_ info: EntryInfo, _ content: RawSpan, at index: Int, to items: inout BatchItems, usesNear: Bool) {
+        content.withUnsafeBytes { content in
+            let (tags, value) = info.split(content)
+            guard usesNear else {
+                items.append(index, value, nil)
+                return
+            }
+            var metadata = WireItem.NearCacheMetadata(stamp: info.stamp, ttlMilliseconds: entries.millisecondsLeft(info))
+            if !tags.isEmpty {
+                metadata.tags = ValueTags(tags) ?? .tooMany
+            }
+            items.append(index, value, metadata)
+        }
     }
 
     /// Loads the keys that a `getMany` missed, and then responds. If the next load might not finish before the caller's deadline, this
     /// responds without the remaining keys. The caller then requests those keys again.
-    private func loadMissing(_ missing: [(index: Int, key: HashedKey)], _ storedItems: BatchItems, _ request: CacheRequest, usesNear: Bool)
-    {
+    private func loadMissing(_ missing: [MissingKey], addingTo storedItems: BatchItems, _ request: CacheRequest, usesNear: Bool) {
         let callers = request.callers
         let reply = request.reply
-        // Reserve a tenth of the timeout for the network.
-        let deadline = request.message.timeout.map { ClusterClock.monotonicNanoseconds &+ $0 / 10 * 9 } ?? .max
+        let deadline = loadDeadline(of: request)
         let items = Lock(storedItems)
         guard let ticket = callers.addWaiter(keyLoader, for: reply) else {
-            return responder.respond(reply, with: .refused)
+            responder.respond(reply, with: .refused)
+            return
         }
+
         let isStarted = callers.start(reply, in: callers.batchTasks) { [self] in
             defer { callers.removeWaiter(ticket, for: reply) }
             do {
                 _ = try await ConcurrentLoads(of: cache).run(count: missing.count, until: deadline) { [self] position in
-                    let (index, key) = missing[position]
+                    let key = missing[position].key
                     guard callers.isAwaited(ticket, for: reply) else { throw CancellationError() }
                     // Skip a key that has moved to another owner, so that the caller retries it there.
                     guard cluster.routing.isOwned(key.hash) else { return }
-                    let result = await withCheckedContinuation { continuation in
-                        callers.joinLoad(key, of: keyLoader, for: reply) { continuation.resume(returning: $0) }
-                    }
-                    if case .refused = result {
-                        throw EngineError(.overloaded, "\(TooManyLoads())", underlying: TooManyLoads())
-                    }
-                    // Fail the whole request. Otherwise, the caller would retry the key individually and run the loader again.
-                    if case .failed(let error) = result, [.loadFailed, .timedOut].contains(Response(loadError: error).status) {
-                        throw error
-                    }
+                    let result = try await loadForBatch(key, for: reply, callers: callers)
                     let near = usesNear ? sharing.share(result, key, with: reply.connection.peer) : nil
-                    items.withLock { $0.append(result, index, near: near, hasLoader: cache.loader != nil) }
+                    items.withLock { $0.append(result, missing[position].index, near: near, hasLoader: cache.loader != nil) }
                 }
             } catch {
-                let isRefused = error.coded?.kind == .overloaded
-                guard isRefused, !items.withLock(\.isEmpty) else {
-                    return responder.respond(reply, with: isRefused ? .refused : .failed(error))
+                guard error.coded?.kind == .overloaded else {
+                    responder.respond(reply, with: .failed(error))
+                    return
+                }
+                // An overloaded peer still sends the items that it has.
+                if items.withLock(\.isEmpty) {
+                    responder.respond(reply, with: .refused)
+                    return
                 }
             }
             items.withLock(\.self).send(reply)
@@ -106,34 +126,63 @@ extension OwnerServer {
         }
     }
 
+    /// Returns the monotonic time by which a batch's loads should end. A tenth of the request's timeout is reserved for the network.
+    private func loadDeadline(of request: CacheRequest) -> Int64 {
+        guard let timeout = request.message.timeout else { return .max }
+        return ClusterClock.monotonicNanoseconds &+ (timeout / 10 * 9)
+    }
+
+    /// Loads one key of a batch. Throws if the batch must not continue.
+    private func loadForBatch(_ key: HashedKey, for reply: Reply, callers: RemoteCallers) async throws -> LoadResult {
+        let result = await withCheckedContinuation { continuation in
+            callers.joinLoad(key, of: keyLoader, for: reply) { continuation.resume(returning: $0) }
+        }
+        if case .refused = result {
+            throw EngineError(.overloaded, "\(TooManyLoads())", underlying: TooManyLoads())
+        }
+        if case .failed(let error) = result {
+            // Fail the whole request. Otherwise, the caller would retry the key individually and run the loader again.
+            let status = Response(loadError: error).status
+            if status == .loadFailed || status == .timedOut {
+                throw error
+            }
+        }
+        return result
+    }
+
     /// Serves a batch of writes. This is supported only if the writes need no acknowledgement from replicas or the tier.
     func serveWriteMany(_ request: CacheRequest, start: Stamp, fence: Stamp, ttl: Duration?, jitter: Jitter, isRemoval: Bool) {
         guard cache.ackedBy == 1, !cache.hasBackingStore else {
-            return request.reply.reject(.unsupported)
+            request.reply.reject(.unsupported)
+            return
         }
         writes.fence.raise(to: fence, cluster.clock)
         // Track the whole batch as one write. The caller journals all keys with the first key's stamp, and drops them from its journal when
         // that stamp is reported as replicated. The stamp must therefore not be reported before the whole batch is written.
         let bufferIndex = writes.replication.beginWrite()
         defer { writes.replication.endWrite(bufferIndex) }
-        var first = Stamp.zero
-        var skipped: [UInt8] = []
-        for (key, value) in WirePairs(request.message.body) {
+
+        var firstStamp = Stamp.zero
+        var statuses: [UInt8] = []
+        for (keyBytes, value) in WirePairs(request.message.body) {
             guard value.count <= cluster.valueBytesMax else {
-                skipped.append(1)  // The caller retries this pair individually, and gets the error then.
+                // The caller retries this pair individually, and gets the error then.
+                statuses.append(PairStatus.skipped.rawValue)
                 continue
             }
-            let key = HashedKey(bytes: Array(key), hash: cache.secret.hash(key))
+            let key = HashedKey(bytes: Array(keyBytes), hash: cache.secret.hash(keyBytes))
             let pairTTL = ttl.map { jitter.shorten($0, hash: key.hash, clock: start.clock) }
             let content = isRemoval ? Content.tombstone() : .value(ByteBuffer(bytes: value), ttl: pairTTL, isFill: false)
             let write = KeyOwner.Write(content: content, deadlineMilliseconds: request.message.writeLimit, start: start)
             let stored = keyOwner.writeNow(write, to: key)
-            if first == .zero {
-                first = stored.stamp
+            if firstStamp == .zero {
+                firstStamp = stored.stamp
             }
-            skipped.append(stored.status == .ok || stored.status == .superseded ? 0 : 1)
+            let isWritten = stored.status == .ok || stored.status == .superseded
+            let status: PairStatus = isWritten ? .written : .skipped
+            statuses.append(status.rawValue)
         }
-        statistics.counters.add(.served, UInt64(skipped.count))
-        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: skipped), firstStamp: first))
+        statistics.counters.add(.served, UInt64(statuses.count))
+        request.reply.send(.writtenMany(skipped: ByteBuffer(bytes: statuses), firstStamp: firstStamp))
     }
 }

@@ -12,7 +12,8 @@ extension OwnerServer {
 
     func serveRemoval(_ request: CacheRequest, olderThan stamp: Stamp) {
         guard cluster.clock.accepts(stamp) else {
-            return request.reply.reject(.clockSkew)
+            request.reply.reject(.clockSkew)
+            return
         }
         let write = KeyOwner.Write(content: .tombstone(), deadlineMilliseconds: request.message.writeLimit, olderThan: stamp)
         serve(write, to: request.key, request.reply, request.callers)
@@ -27,7 +28,8 @@ extension OwnerServer {
             case _ where isRemovalOfOlder:
                 reply.send(.ok)  // The key's entry is newer than the removal, so there is nothing to remove.
             case .ok:
-                reply.send(.written(stored.stamp, nearNumber: usesNear ? sharing.share(key, stored.stamp, with: reply.connection.peer) : 0))
+                let nearNumber = usesNear ? sharing.share(key, stored.stamp, with: reply.connection.peer) : 0
+                reply.send(.written(stored.stamp, nearNumber: nearNumber))
             case .superseded:
                 reply.send(.superseded(stored.stamp))
             case let status:
@@ -37,7 +39,8 @@ extension OwnerServer {
         if cache.ackedBy > 1, !isRemovalOfOlder {
             callers.start(reply) {
                 do {
-                    respond(try await self.keyOwner.write(write, to: key))
+                    let stored = try await self.keyOwner.write(write, to: key)
+                    respond(stored)
                 } catch {
                     reply.send(.timedOut())
                 }
@@ -45,36 +48,43 @@ extension OwnerServer {
             return
         }
         let stored = keyOwner.writeNow(write, to: key)
-        guard let store = backingStore else {
-            return respond(stored)
+        if let backingStore {
+            backingStore.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
+        } else {
+            respond(stored)
         }
-        store.whenWritten(OwnedKey(key, of: cache)) { respond(stored) }
     }
 
     func serveReadForUpdate(_ request: CacheRequest, isReadOnly: Bool, wantsUpdateLock: Bool) {
         let key = request.key
         let reply = request.reply
         let needsUpdateLock = !isReadOnly && (wantsUpdateLock || !keyOwner.updateQueue.isIdle)
-        let outcome = keyOwner.read(request.hash, cluster.routing) {
-            !needsUpdateLock && responder.respondWithStoredValue(to: request, else: .conflict) ? () : nil
+        let outcome = keyOwner.read(request.hash, cluster.routing) { () -> Void? in
+            guard !needsUpdateLock else { return nil }
+            let hasResponded = responder.respondWithStoredValue(to: request, else: .conflict)
+            return hasResponded ? () : nil
         }
         switch outcome {
         case .takingOver:
             replicator.prioritize(key.slot)
-            fallthrough
+            reply.send(cluster.notOwner)
+            return
         case .refused:
-            return reply.send(cluster.notOwner)
-        case .found, .absent, .needsLoad:
+            reply.send(cluster.notOwner)
+            return
+        case .found:
+            statistics.counters.add(.served)
+            return
+        case .absent, .needsLoad:
             statistics.counters.add(.served)
         }
-        if case .found = outcome {
-            return
-        }
+
         let deadline = ClusterClock.monotonicNanoseconds &+ (request.message.timeout ?? 0)
         request.callers.start(reply) { [self] in
             let lockToken = needsUpdateLock ? await keyOwner.updateQueue.acquireUpdateLock(key.bytes, isWanted: wantsUpdateLock) : 0
             guard let versioned = await keyOwner.readForUpdate(at: key, updateLock: lockToken) else {
-                return reply.send(cluster.notOwner)
+                reply.send(cluster.notOwner)
+                return
             }
             // Release the update lock if the caller timed out while waiting for it.
             if ClusterClock.monotonicNanoseconds > deadline {
@@ -93,14 +103,16 @@ extension OwnerServer {
         let reply = request.reply
         let callers = request.callers
         let received = Content(request.message.content)
-        guard let content = keyOwner.inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp)
-        else {
+        let content = keyOwner.inheritAttributes(received, preserving: preserved, of: request.view, seen: versioned.latestKnownStamp)
+        guard let content else {
             keyOwner.updateQueue.release(key.bytes, versioned.updateLock)
-            return reply.reject(.conflict)
+            reply.reject(.conflict)
+            return
         }
         let write = KeyOwner.Write(content: content, deadlineMilliseconds: request.message.writeLimit, versionedValue: versioned)
         guard keyOwner.isWaitingForRenewal(key, lockedBy: versioned.updateLock) else {
-            return serve(write, to: key, reply, callers)
+            serve(write, to: key, reply, callers)
+            return
         }
         callers.start(reply) { [self] in
             await keyOwner.waitForRenewal(key, lockedBy: versioned.updateLock)

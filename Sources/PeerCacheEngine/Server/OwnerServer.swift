@@ -46,30 +46,42 @@ final class OwnerServer: Sendable {
         let reply = request.reply
         let routing = cluster.routing
         let intent = ReadIntent(requestedWith: loader, in: cache)
-        let outcome = keyOwner.read(request.hash, routing, intent: intent) {
-            responder.respondWithStoredValue(to: request, usesNear: usesNear, refreshes: true, else: .noLoader) ? () : nil
+        let outcome = keyOwner.read(request.hash, routing, intent: intent) { () -> Void? in
+            let hasResponded = responder.respondWithStoredValue(to: request, usesNear: usesNear, refreshes: true, else: .noLoader)
+            return hasResponded ? () : nil
         }
         switch outcome {
         case .refused:
-            return reply.send(.notOwner(placement: routing.digest))
+            reply.send(.notOwner(placement: routing.digest))
         case .takingOver:
-            return keyOwner.readFromTakeoverSource(request.key) { [self] found in
-                if found != nil {
-                    statistics.counters.add(.served)
-                }
-                reply.send(found.map { .value($0) } ?? cluster.notOwner)
-            }
-        case .found, .absent, .needsLoad:
+            serveFromTakeoverSource(request.key, reply)
+        case .found:
             statistics.counters.add(.served)
+        case .absent:
+            statistics.counters.add(.served)
+            reply.send(.noLoader(miss: statistics.missReason(request.key)))
+        case .needsLoad:
+            statistics.counters.add(.served)
+            serveLoad(request, intent: intent, usesNear: usesNear)
         }
-        if case .found = outcome {
-            return
+    }
+
+    private func serveFromTakeoverSource(_ key: HashedKey, _ reply: Reply) {
+        keyOwner.readFromTakeoverSource(key) { [self] found in
+            if let found {
+                statistics.counters.add(.served)
+                reply.send(.value(found))
+            } else {
+                reply.send(cluster.notOwner)
+            }
         }
+    }
+
+    /// Joins the load of a key that is not stored, and responds with its result.
+    private func serveLoad(_ request: CacheRequest, intent: ReadIntent, usesNear: Bool) {
+        let reply = request.reply
         let key = request.key
         let miss = statistics.missReason(key)
-        if case .absent = outcome {
-            return reply.send(.noLoader(miss: miss))
-        }
         request.callers.joinLoad(key, of: keyLoader, for: reply, intent: intent) { [self] result in
             switch result {
             // The backing store has no value either, but the caller may have a loader.
@@ -86,12 +98,8 @@ final class OwnerServer: Sendable {
                     else: .noLoader
                 )
             default:
-                responder.respond(
-                    reply,
-                    with: result,
-                    nearNumber: usesNear ? sharing.share(result, key, with: reply.connection.peer) : 0,
-                    miss: miss
-                )
+                let nearNumber = usesNear ? sharing.share(result, key, with: reply.connection.peer) : 0
+                responder.respond(reply, with: result, nearNumber: nearNumber, miss: miss)
             }
         }
     }

@@ -28,6 +28,12 @@ package final class RemoteCallers: Sendable {
         let request: UInt64
     }
 
+    /// The kinds of task that are counted and limited separately.
+    private enum TaskKind {
+        case waiting
+        case offloaded
+    }
+
     /// The outstanding work of one connection.
     private struct Caller {
         var taskCount = 0
@@ -38,6 +44,27 @@ package final class RemoteCallers: Sendable {
         /// waits for a load. Cancelling the request releases all of its tickets.
         var loads: [UInt64: [UInt64: Load]] = [:]
         var lastTicket: UInt64 = 0
+
+        mutating func addTask(_ kind: TaskKind) -> Bool {
+            switch kind {
+            case .waiting:
+                guard taskCount < RemoteCallers.tasksPerPeerMax else { return false }
+                taskCount += 1
+            case .offloaded:
+                guard offloadedCount < RemoteCallers.maxOffloadedPerPeer else { return false }
+                offloadedCount += 1
+            }
+            return true
+        }
+
+        mutating func removeTask(_ kind: TaskKind) {
+            switch kind {
+            case .waiting:
+                taskCount -= 1
+            case .offloaded:
+                offloadedCount -= 1
+            }
+        }
 
         mutating func addWaiter(_ load: Load, _ request: UInt64) -> UInt64? {
             guard waiterCount < RemoteCallers.waitersPerPeerMax else { return nil }
@@ -81,9 +108,8 @@ package final class RemoteCallers: Sendable {
             return nil
         }
         // A versioned cache also rejects untyped callers, because their values do not begin with a source version.
-        guard cache.descriptor.acceptsFingerprint(types: message.fingerprint),
-            !(isForOwner && message.fingerprint == 0 && cache.descriptor.types.isVersioned)
-        else {
+        let isUntypedAccessToVersions = isForOwner && message.fingerprint == 0 && cache.descriptor.types.isVersioned
+        guard cache.descriptor.acceptsFingerprint(types: message.fingerprint), !isUntypedAccessToVersions else {
             warn(of: message, "Another peer uses different types for a cache; rename the new cache and set its `replaces`")
             message.reply.reject(.incompatible)
             return nil
@@ -95,13 +121,16 @@ package final class RemoteCallers: Sendable {
         return CacheRequest(message, cache: cache, callers: self)
     }
 
+    /// Releases the loads and leases of a request that its caller has cancelled.
     package func cancelled(requestID: UInt64, on connection: PeerConnection) {
+        let callerID = ObjectIdentifier(connection)
         let (loads, leases) = callers.withLock { callers in
-            let leases = callers[ObjectIdentifier(connection)]?.leases.filter { $0.value.request == requestID } ?? [:]
+            let leases = callers[callerID]?.leases.filter { $0.value.request == requestID } ?? [:]
             for lease in leases.keys {
-                callers[ObjectIdentifier(connection)]?.leases[lease] = nil
+                callers[callerID]?.leases[lease] = nil
             }
-            return (callers[ObjectIdentifier(connection)]?.loads.removeValue(forKey: requestID), leases)
+            let loads = callers[callerID]?.loads.removeValue(forKey: requestID) ?? [:]
+            return (loads, leases)
         }
         abandon(loads)
         abandon(leases)
@@ -109,19 +138,22 @@ package final class RemoteCallers: Sendable {
 
     /// Starts tracking a connection. No other method adds to `callers`, so a request that runs after ``closed(_:)`` cannot leak an entry.
     func opened(_ connection: PeerConnection) {
-        callers.withLock {
-            if $0[ObjectIdentifier(connection)] == nil {
-                $0[ObjectIdentifier(connection)] = Caller()
+        let callerID = ObjectIdentifier(connection)
+        callers.withLock { callers in
+            if callers[callerID] == nil {
+                callers[callerID] = Caller()
             }
         }
     }
 
+    /// Releases all loads and leases of a connection.
     package func closed(_ connection: PeerConnection) {
         let caller = callers.withLock { $0.removeValue(forKey: ObjectIdentifier(connection)) }
-        for (_, loads) in caller?.loads.sorted(by: { $0.key < $1.key }) ?? [] {
+        guard let caller else { return }
+        for (_, loads) in caller.loads.sorted(by: { $0.key < $1.key }) {
             abandon(loads)
         }
-        abandon(caller?.leases ?? [:])
+        abandon(caller.leases)
     }
 
     // MARK: Loads
@@ -150,23 +182,23 @@ package final class RemoteCallers: Sendable {
         let connection = ObjectIdentifier(reply.connection)
         let request = reply.id
         guard let ticket = addWaiter(loader, for: reply) else {
-            return completion(.refused)
+            completion(.refused)
+            return
         }
         let waiter = join { result in
             let isRegistered = self.callers.withLock { callers in
                 let isRegistered = callers[connection]?.loads[request]?[ticket] != nil
                 callers[connection]?.removeWaiter(request, ticket)
                 if isRegistered, case .lease(let lease) = result {
-                    callers[connection]?.leases[LeaseID(cache: loader.cache.index, number: lease.number)] = Lease(
-                        loader: loader,
-                        request: request
-                    )
+                    let leaseID = LeaseID(cache: loader.cache.index, number: lease.number)
+                    callers[connection]?.leases[leaseID] = Lease(loader: loader, request: request)
                 }
                 return isRegistered
             }
             // If the caller has cancelled or disconnected, pass the lease on to the next waiter.
             if !isRegistered, case .lease(let lease) = result {
-                return loader.loads.abandon(lease.number)
+                loader.loads.abandon(lease.number)
+                return
             }
             completion(result)
         }
@@ -184,7 +216,8 @@ package final class RemoteCallers: Sendable {
     /// Registers a request whose loads will run in a task. Returns a ticket, or `nil` if too many keys are waiting. Call this on the
     /// connection's event loop, before starting the task. Otherwise, a cancellation could arrive before the request is registered.
     package func addWaiter(_ loader: KeyLoader, for reply: Reply) -> UInt64? {
-        callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(Load(loader: loader, waiter: 0), reply.id) ?? nil }
+        let load = Load(loader: loader, waiter: .noWaiter)
+        return callers.withLock { $0[ObjectIdentifier(reply.connection)]?.addWaiter(load, reply.id) }
     }
 
     /// Returns whether the caller is still waiting, meaning that it has not cancelled the request or disconnected.
@@ -196,8 +229,8 @@ package final class RemoteCallers: Sendable {
         callers.withLock { $0[ObjectIdentifier(reply.connection)]?.removeWaiter(reply.id, ticket) }
     }
 
-    private func abandon(_ loads: [UInt64: Load]?) {
-        for (_, load) in loads?.sorted(by: { $0.key < $1.key }) ?? [] {
+    private func abandon(_ loads: [UInt64: Load]) {
+        for (_, load) in loads.sorted(by: { $0.key < $1.key }) {
             load.loader.loads.abandon(load.waiter)
         }
     }
@@ -212,7 +245,8 @@ package final class RemoteCallers: Sendable {
     /// - Returns: The ``SingleFlight`` that granted the lease. If the cache was re-registered meanwhile, it belongs to the old cache.
     func removeLease(_ number: UInt64, of cache: CacheIndex, _ connection: PeerConnection) -> SingleFlight? {
         let id = LeaseID(cache: cache, number: number)
-        return callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }?.loader.loads
+        let lease = callers.withLock { $0[ObjectIdentifier(connection)]?.leases.removeValue(forKey: id) }
+        return lease?.loader.loads
     }
 
     // MARK: Limits and rejections
@@ -224,7 +258,8 @@ package final class RemoteCallers: Sendable {
         cluster.logger.warning(
             message,
             metadata: [
-                LogKey.cache.rawValue: "\(String(decoding: request.cache, as: UTF8.self))", LogKey.peer.rawValue: "\(connection.peer)",
+                LogKey.cache.rawValue: "\(String(decoding: request.cache, as: UTF8.self))",
+                LogKey.peer.rawValue: "\(connection.peer)",
                 LogKey.address.rawValue: "\(connection.record.address)",
             ]
         )
@@ -235,45 +270,46 @@ package final class RemoteCallers: Sendable {
     /// - Returns: `false` if the request was rejected.
     @discardableResult
     package func start(_ reply: Reply, in tasks: TaskOwner? = nil, _ body: @escaping @Sendable () async -> Void) -> Bool {
-        let isEntered = callers.withLock { callers in
-            guard let count = callers[ObjectIdentifier(reply.connection)]?.taskCount, count < Self.tasksPerPeerMax else { return false }
-            callers[ObjectIdentifier(reply.connection)]?.taskCount += 1
-            return true
-        }
-        guard isEntered else {
+        guard enter(.waiting, on: reply.connection) else {
             reply.reject(.overloaded)
             return false
         }
-        // Decrementing the task count has no effect if the connection has closed.
-        let leave = { @Sendable in self.callers.withLock { $0[ObjectIdentifier(reply.connection)]?.taskCount -= 1 } }
-        let started = (tasks ?? cluster.tasks).start {
+        let task = (tasks ?? cluster.tasks).start {
             await body()
-            leave()
+            self.leave(.waiting, on: reply.connection)
         }
-        if started == nil {
-            leave()
+        guard task != nil else {
+            leave(.waiting, on: reply.connection)
             reply.reject(cluster.tasks.isStopped ? .shuttingDown : .overloaded)
+            return false
         }
-        return started != nil
+        return true
     }
 
     /// Runs long-running work in a task, or inline if too many tasks are running. The work is never rejected, because takeover requests
     /// must be served even when the connection is busy or many loads are waiting.
     func offload(_ connection: PeerConnection, _ body: @escaping @Sendable () -> Void) {
-        let isEntered = callers.withLock { callers in
-            guard let count = callers[ObjectIdentifier(connection)]?.offloadedCount, count < Self.maxOffloadedPerPeer else { return false }
-            callers[ObjectIdentifier(connection)]?.offloadedCount += 1
-            return true
-        }
-        guard isEntered else { return body() }
-        let started = cluster.tasks.start {
+        guard enter(.offloaded, on: connection) else {
             body()
-            self.callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
-        }
-        if started != nil {
             return
         }
-        callers.withLock { $0[ObjectIdentifier(connection)]?.offloadedCount -= 1 }
-        body()
+        let task = cluster.tasks.start {
+            body()
+            self.leave(.offloaded, on: connection)
+        }
+        if task == nil {
+            leave(.offloaded, on: connection)
+            body()
+        }
+    }
+
+    /// Increments one of a connection's task counts. Returns `false` if the count is at its limit or the connection has closed.
+    private func enter(_ kind: TaskKind, on connection: PeerConnection) -> Bool {
+        callers.withLock { $0[ObjectIdentifier(connection)]?.addTask(kind) ?? false }
+    }
+
+    /// Decrements one of a connection's task counts. This has no effect if the connection has closed.
+    private func leave(_ kind: TaskKind, on connection: PeerConnection) {
+        callers.withLock { $0[ObjectIdentifier(connection)]?.removeTask(kind) }
     }
 }

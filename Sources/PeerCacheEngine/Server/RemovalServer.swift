@@ -13,7 +13,8 @@ struct RemovalServer: Sendable {
         let reply = message.reply
         let cache = caches[message.cache]
         guard cluster.clock.accepts(stamp) else {
-            return reply.reject(.clockSkew)
+            reply.reject(.clockSkew)
+            return
         }
         if let cache {
             cache.bulkRemover.clearLocally(upTo: stamp)
@@ -21,7 +22,8 @@ struct RemovalServer: Sendable {
         }
         let response = acknowledgement(under: scope.placement)
         guard case .ok = response, let cache, let store = cache.owner.backingStore else {
-            return reply.send(response)
+            reply.send(response)
+            return
         }
         store.clear(cache.index, upTo: stamp) { reply.send(.ok) }
     }
@@ -29,11 +31,13 @@ struct RemovalServer: Sendable {
     func removeTags(_ message: IncomingMessage, _ scope: RemovalScope) {
         let reply = message.reply
         guard let removals = try? WireTagRemovals(message.body) else {
-            return reply.reject(.malformed)
+            reply.reject(.malformed)
+            return
         }
         let latest = Stamp(clock: removals.records.map(\.clock).max() ?? 0, origin: 0)
         guard cluster.clock.accepts(latest) else {
-            return reply.reject(.clockSkew)
+            reply.reject(.clockSkew)
+            return
         }
         let cache = caches[message.cache]
         // A request without recipients was forwarded by another peer. Apply it synchronously, so that it precedes later messages.
@@ -41,7 +45,8 @@ struct RemovalServer: Sendable {
             if let cache {
                 applyForwarded(removals.records, to: cache)
             }
-            return reply.send(.ok)
+            reply.send(.ok)
+            return
         }
         let apply = { @Sendable [self] in
             if let cache {
@@ -74,7 +79,12 @@ struct RemovalServer: Sendable {
     /// member to apply the removal is sure to start after all old inputs are gone.
     private func relay(tags: [HashedTag]?, in cache: UntypedCache, upTo stamp: Stamp, _ scope: RemovalScope, _ reply: Reply) {
         if scope.isFromRegion {
-            return cache.derivedValues.startRemovingDerivedValues(of: tags.map { .tags($0) } ?? .all)
+            if let tags {
+                cache.derivedValues.startRemovingDerivedValues(of: .tags(tags))
+            } else {
+                cache.derivedValues.startRemovingDerivedValues(of: .all)
+            }
+            return
         }
         guard reply.connection.role == .observer else { return }
         for observer in cache.owner.observers {

@@ -34,9 +34,10 @@ final class ReplicaServer: Sendable {
 
     /// Answers a caller that cannot reach the owner. This never loads the key. If this replica may have missed a write, it reports a miss.
     func serveAsReplica(_ request: CacheRequest, allowsExpired: Bool) {
-        let isOwnerConnected = cluster.routing.owner(request.hash).map { $0 == cluster.me || cluster.isRecentlyConnected($0) } ?? true
+        let isOwnerConnected = isConnectedToOwner(of: request.hash)
         guard primaryResolver.isLocalReplicaUsable(request.hash), isOwnerConnected else {
-            return request.reply.send(.absent())
+            request.reply.send(.absent())
+            return
         }
         statistics.counters.add(.served)
         if !responder.respondWithStoredValue(to: request, orExpired: allowsExpired) {
@@ -44,16 +45,26 @@ final class ReplicaServer: Sendable {
         }
     }
 
+    private func isConnectedToOwner(of hash: UInt64) -> Bool {
+        guard let owner = cluster.routing.owner(hash) else { return true }
+        return owner == cluster.me || cluster.isRecentlyConnected(owner)
+    }
+
+    private func isFill(_ content: ContentView) -> Bool {
+        guard case .value(_, _, .fill, _) = content else { return false }
+        return true
+    }
+
     /// Stores a write that the key's owner has stamped, or an entry that a repair has sent.
     func applyAsReplica(_ request: CacheRequest, _ stamp: Stamp) {
         guard cluster.clock.accepts(stamp) else {
             cluster.counters.add(.clockSkew)
-            return request.reply.reject(.clockSkew)
+            request.reply.reject(.clockSkew)
+            return
         }
         let content = request.message.content
         let result = entries.apply(content, to: request.view, stamp: stamp)
-        if case .value(_, _, .fill, _) = content {
-        } else {
+        if !isFill(content) {
             for observer in observers {
                 observer.replicated(request.hash)
             }

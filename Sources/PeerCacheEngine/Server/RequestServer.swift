@@ -48,7 +48,9 @@ final class RequestServer: MessageHandler {
         case .get, .getMany, .getReplacement, .refresh, .reload, .write, .writeMany, .removeOlder, .readForUpdate, .compareAndSet,
             .releaseUpdateLock:
             // Passing `Self.serve` directly would allocate a closure for every request.
-            if let request = request(isForOwner: true), !request.deferIfLocked(then: { RequestServer.serve($0) }) {
+            guard let request = request(isForOwner: true) else { return }
+            let isDeferred = request.deferIfLocked(then: { RequestServer.serve($0) })
+            if !isDeferred {
                 Self.serve(request)
             }
         case .getFromReplica, .fetch:
@@ -91,7 +93,8 @@ final class RequestServer: MessageHandler {
             }
             reply.send(.ok)
         default:
-            if !plugins.all.contains(where: { $0.handleRequest(message) }) {
+            let isHandled = plugins.all.contains { $0.handleRequest(message) }
+            if !isHandled {
                 reply.reject(.unsupported)
             }
         }
@@ -128,11 +131,8 @@ final class RequestServer: MessageHandler {
         case .readForUpdate(let isReadOnly, let wantsLock):
             owner.serveReadForUpdate(request, isReadOnly: isReadOnly, wantsUpdateLock: wantsLock)
         case .compareAndSet(_, let expected, let lockToken, let preserved):
-            owner.serveCompareAndSet(
-                request,
-                after: VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken),
-                preserving: preserved
-            )
+            let versioned = VersionedValue(found: nil, latestKnownStamp: expected, updateLock: lockToken)
+            owner.serveCompareAndSet(request, after: versioned, preserving: preserved)
         case .releaseUpdateLock(let lockToken):
             cache.owner.updateQueue.release(request.key.bytes, lockToken)
         default:
