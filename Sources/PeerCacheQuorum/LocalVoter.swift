@@ -21,8 +21,11 @@ struct LocalVoter: Sendable {
     /// Stores a quorum write that this peer started itself. Returns `nil` if the write does not count as a vote.
     func vote(_ content: Content, to key: HashedKey, stamp: Stamp, placement: UInt64) -> ResponseStatus? {
         let wasVoting = votes.contains(key.slot, placement: placement)
-        let result = key.withView { key in content.withView { store($0, to: key, stamp: stamp) } }
-        return wasVoting && votes.contains(key.slot, placement: placement) ? ResponseStatus(result) : nil
+        let result = key.withView { key in
+            content.withView { content in store(content, to: key, stamp: stamp) }
+        }
+        guard wasVoting, votes.contains(key.slot, placement: placement) else { return nil }
+        return ResponseStatus(result)
     }
 
     /// Returns the key's state in the local store, without its value.
@@ -40,8 +43,9 @@ struct LocalVoter: Sendable {
 
     /// Applies a stamped write to the local store, and invalidates the near-cache entry.
     func store(_ content: ContentView, to key: KeyView, stamp: Stamp) -> WriteResult {
-        defer { nearCache.dropNear(key, below: nearCache.nearInvalidationStamp(key.hash, stamp)) }
-        return entries.apply(content, to: key, stamp: stamp)
+        let result = entries.apply(content, to: key, stamp: stamp)
+        nearCache.dropNear(key, below: nearCache.nearInvalidationStamp(key.hash, stamp))
+        return result
     }
 }
 

@@ -61,7 +61,8 @@ final class QuorumCall: Sendable {
                     return state.outcome
                 }
                 if let outcome {
-                    return continuation.resume(returning: outcome)
+                    continuation.resume(returning: outcome)
+                    return
                 }
                 advance()
             }
@@ -71,22 +72,16 @@ final class QuorumCall: Sendable {
     }
 
     private var stamp: Stamp? {
-        state.withLock {
-            if case .write(let write, _) = $0.work {
-                write.stamp
-            } else {
-                nil
-            }
+        state.withLock { state in
+            guard case .write(let write, _) = state.work else { return nil }
+            return write.stamp
         }
     }
 
     private var isRead: Bool {
-        state.withLock {
-            if case .read = $0.work {
-                true
-            } else {
-                false
-            }
+        state.withLock { state in
+            guard case .read = state.work else { return false }
+            return true
         }
     }
 
@@ -118,26 +113,13 @@ final class QuorumCall: Sendable {
 
     private func advance() {
         while true {
-            let action: Action = state.withLock { state in
-                if state.outcome != nil {
-                    return .wait
-                }
-                switch state.work {
-                case .read(var read):
-                    let step = read.next()
-                    state.work = .read(read)
-                    return self.action(step, version: read.version, state.values)
-                case .write(var write, let content):
-                    let action = self.action(&write, content)
-                    state.work = .write(write, content)
-                    return action
-                }
-            }
+            let action = state.withLock { nextAction(&$0) }
             switch action {
             case .wait:
                 return
             case .finish(let outcome):
-                return finish(outcome)
+                finish(outcome)
+                return
             case .again:
                 break
             case .query(let voters):
@@ -154,6 +136,20 @@ final class QuorumCall: Sendable {
         }
     }
 
+    private func nextAction(_ state: inout State) -> Action {
+        guard state.outcome == nil else { return .wait }
+        switch state.work {
+        case .read(var read):
+            let step = read.next()
+            state.work = .read(read)
+            return action(step, version: read.version, state.values)
+        case .write(var write, let content):
+            let next = action(&write, content)
+            state.work = .write(write, content)
+            return next
+        }
+    }
+
     private func action(_ step: QuorumRead.Step, version: UInt64, _ values: [Int: FoundValue]) -> Action {
         switch step {
         case .query(let voters):
@@ -162,18 +158,18 @@ final class QuorumCall: Sendable {
             return .fetchValue(voter)
         case .write(let stamp, let voters):
             // This is a read repair. Tombstones and expired entries have no value, so both are sent as removals.
-            let found = values.values.first { $0.stamp == stamp }
             cluster.counters.add(.writeBacks, UInt64(voters.count))
-            let removal = Content.tombstone(version: cache.types.isVersioned ? version : nil)
-            return .store(
-                stamp,
-                found.map { .value($0.bytes, ttl: localVoter.entries.ttl(of: $0), isFill: false, tags: $0.tags) } ?? removal,
-                to: voters
-            )
+            guard let found = values.values.first(where: { $0.stamp == stamp }) else {
+                let removal = Content.tombstone(version: cache.types.isVersioned ? version : nil)
+                return .store(stamp, removal, to: voters)
+            }
+            let value = Content.value(found.bytes, ttl: localVoter.entries.ttl(of: found), isFill: false, tags: found.tags)
+            return .store(stamp, value, to: voters)
         case .wait:
             return .wait
         case .hit(_, let voter):
-            return .finish(values[voter].map { .hit($0) } ?? .noQuorum(nil))
+            guard let found = values[voter] else { return .finish(.noQuorum(nil)) }
+            return .finish(.hit(found))
         case .miss(let stamp):
             return .finish(.miss(latestKnownStamp: stamp))
         case .noQuorum:
@@ -208,12 +204,14 @@ final class QuorumCall: Sendable {
     private func query(_ voter: Int, timeout: Int64 = hedgeDelay) {
         let value: Request.WantedValue = isRead && voter == 0 ? .ifSmall : .none
         if voters[voter] == cluster.me {
-            return handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: value != .none))
+            handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: value != .none))
+            return
         }
         let until = min(deadline, ClusterClock.monotonicNanoseconds &+ timeout)
         call(voter, read(value), deadline: until) { [self] response in
             guard case .unanswered(.timedOut) = response, until < deadline, isCurrent else {
-                return handleReadResponse(voter, VoterState(response, cache))
+                handleReadResponse(voter, VoterState(response, cache))
+                return
             }
             queryRemainingVoters()
             query(voter, timeout: 2 * timeout)
@@ -225,11 +223,13 @@ final class QuorumCall: Sendable {
             guard state.outcome == nil else { return [] }
             switch state.work {
             case .read(var read):
-                defer { state.work = .read(read) }
-                return read.queryRemainingVoters()
+                let remaining = read.queryRemainingVoters()
+                state.work = .read(read)
+                return remaining
             case .write(var write, let content):
-                defer { state.work = .write(write, content) }
-                return write.queryRemainingVoters()
+                let remaining = write.queryRemainingVoters()
+                state.work = .write(write, content)
+                return remaining
             }
         }
         for voter in remaining {
@@ -241,7 +241,8 @@ final class QuorumCall: Sendable {
     private func fetch(from voter: Int) {
         let other = voters[voter]
         if other == cluster.me {
-            return handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: true))
+            handleReadResponse(voter, localVoter.vote(key, placement: placement, withValue: true))
+            return
         }
         let isFetching = state.withLock { state in
             guard state.outcome == nil else { return true }
@@ -259,12 +260,14 @@ final class QuorumCall: Sendable {
 
     private func store(_ content: Content, _ stamp: Stamp, at voter: Int) {
         if voters[voter] == cluster.me {
-            return handleStoreResponse(voter, stamp, localVoter.vote(content, to: key, stamp: stamp, placement: placement))
+            handleStoreResponse(voter, stamp, localVoter.vote(content, to: key, stamp: stamp, placement: placement))
+            return
         }
         cluster.counters.add(.copiesSent)
         let message = cache.message(.quorumStore(localVoter.quorumSizes, placement: placement, stamp), key: key.bytes, content: content)
         if content.large != nil {
-            return store(large: message, stamp, at: voter)
+            store(large: message, stamp, at: voter)
+            return
         }
         call(voter, message, deadline: deadline) { [self] in handleStoreResponse(voter, stamp, $0.status) }
     }
@@ -274,14 +277,14 @@ final class QuorumCall: Sendable {
         let other = voters[voter]
         let started = cluster.tasks.start { [self] in
             // A read repair gets a new timeout, because fetching the value may have used up the read's timeout.
-            let callTimeout =
-                isRead ? cluster.defaultTimeout : RequestTimeout(.nanoseconds(max(0, deadline - ClusterClock.monotonicNanoseconds)))
+            var timeout = cluster.defaultTimeout
+            if !isRead {
+                let remaining = max(0, deadline - ClusterClock.monotonicNanoseconds)
+                timeout = RequestTimeout(.nanoseconds(remaining))
+            }
             let isDecided: @Sendable () -> Bool = { [self] in state.withLock { $0.outcome != nil } }
-            handleStoreResponse(
-                voter,
-                stamp,
-                checked(await cluster.call(other, message, timeout: callTimeout, isAbandoned: isDecided), of: other).status
-            )
+            let response = await cluster.call(other, message, timeout: timeout, isAbandoned: isDecided)
+            handleStoreResponse(voter, stamp, checked(response, of: other).status)
         }
         if started == nil {
             handleStoreResponse(voter, stamp, nil)
@@ -297,7 +300,8 @@ final class QuorumCall: Sendable {
         let other = voters[voter]
         cluster.counters.add(.peerRequests)
         guard let connection = cluster.directory.connection(to: other) else {
-            return completion(.unanswered(.unreachable))
+            completion(.unanswered(.unreachable))
+            return
         }
         connection.call(message, until: deadline) { [self] response in
             if case .unanswered = response {
@@ -330,7 +334,8 @@ final class QuorumCall: Sendable {
 
     private func handleReadResponse(_ voter: Int, _ voterState: VoterState?) {
         guard isCurrent else {
-            return finish(.noQuorum(stamp))
+            finish(.noQuorum(stamp))
+            return
         }
         state.withLock { state in
             switch state.work {
@@ -358,7 +363,8 @@ final class QuorumCall: Sendable {
 
     private func handleStoreResponse(_ voter: Int, _ stamp: Stamp, _ status: ResponseStatus?) {
         guard isCurrent else {
-            return finish(.noQuorum(self.stamp))
+            finish(.noQuorum(self.stamp))
+            return
         }
         state.withLock { state in
             switch state.work {
@@ -378,12 +384,10 @@ final class QuorumCall: Sendable {
                 switch status {
                 case .ok, .superseded:
                     write.acked(voter)
+                case .discarded where content.isRemoval:
+                    write.acked(voter)
                 case .discarded:
-                    if content.isRemoval {
-                        write.acked(voter)
-                    } else {
-                        write.recordUnstorable(voter)
-                    }
+                    write.recordUnstorable(voter)
                 default:
                     write.refused(voter)
                 }
@@ -408,7 +412,8 @@ struct VoterState: Sendable {
     init?(_ response: Response, _ cache: CacheDescriptor) {
         switch response {
         case .value(let found, _, _):
-            self.init(.init(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found)), found: found)
+            let vote = QuorumRead.Response(latestKnownStamp: found.stamp, hasEntry: true, hasValue: true, version: cache.version(of: found))
+            self.init(vote, found: found)
         case .vote(let vote):
             self.init(vote, found: nil)
         default:

@@ -43,32 +43,41 @@ final class StrictCache: Consistency {
             }
             throw quorum.noQuorum(to: "read")
         }
-        guard case .miss(let known) = outcome else {
-            guard case .hit(let found) = outcome else {
-                return .found(nil)
-            }
+
+        switch outcome {
+        case .hit(let found):
             if keyLoader.isDue(key.hash, found) {
                 requestRefresh(key, found.stamp)
             }
             return .found(found)
-        }
-        // Voters do not report the reason for a miss.
-        statistics.history.record(key.hash, .absent)
-        guard intent.canLoad(in: cache) else {
+        case .miss(let known):
+            // Voters do not report the reason for a miss.
+            statistics.history.record(key.hash, .absent)
+            guard intent.canLoad(in: cache) else { return .found(nil) }
+            return try await load(key, intent: intent.knowing(known))
+        case .stored, .dropped, .noQuorum, .cancelled:
             return .found(nil)
         }
-        let intent = intent.knowing(known)
-        let routing = cluster.routing
-        guard let owner = routing.owner(key.hash) else {
+    }
+
+    /// Loads a key that the quorum has missed. The load runs at the key's owner if possible, so that all readers share it.
+    private func load(_ key: HashedKey, intent: ReadIntent) async throws -> ReadOutcome {
+        guard let owner = cluster.routing.owner(key.hash) else {
             return try await loadLocally(key, intent: intent)
         }
-        if owner == cluster.me {
-            if let result = try inputs.readOutcome(of: await keyLoader.joinLoad(key, intent: intent)) {
-                return result
-            }
-            return try await loadLocally(key, intent: intent)
+        guard owner == cluster.me else {
+            return try await load(key, at: owner, intent: intent)
         }
-        let message = cache.message(.get(loadedBy: intent.callerCanLoad ? .caller : .owner, known: known), key: key.bytes)
+        let result = await keyLoader.joinLoad(key, intent: intent)
+        if let outcome = try inputs.readOutcome(of: result) {
+            return outcome
+        }
+        return try await loadLocally(key, intent: intent)
+    }
+
+    private func load(_ key: HashedKey, at owner: PeerID, intent: ReadIntent) async throws -> ReadOutcome {
+        let loader: Request.Loader = intent.callerCanLoad ? .caller : .owner
+        let message = cache.message(.get(loadedBy: loader, known: intent.known), key: key.bytes)
         let response = await cluster.call(owner, message, timeout: cache.remoteLoadTimeout, failsIfUnresponsive: true)
         statistics.history.record(key.hash, ifMissed: response)
         switch response {
@@ -80,7 +89,7 @@ final class StrictCache: Consistency {
             return .lease(LoadLease(grantor: .remote(owner), number: number, old: old, miss: miss))
         case .unanswered(.unreachable), .unanswered(.closed), .unanswered(.timedOut):
             statistics.history.record(key.hash, .absent, .ownerLost)
-            fallthrough
+            return try await loadLocally(key, intent: intent)
         case .notOwner, .noLoader, .rejected(.valueTooLarge), .rejected(.shuttingDown):
             return try await loadLocally(key, intent: intent)
         default:
@@ -96,18 +105,7 @@ final class StrictCache: Consistency {
         } catch {
             guard cache.staleWindow > 0 else { throw error }
             for voter in quorum.voters(of: key.hash, cluster.routing) {
-                var found: FoundValue?
-                if voter == cluster.me {
-                    found = entries.storedValue(key, orExpired: true)
-                } else if case .found(let stored) = await cluster.fetch(
-                    key,
-                    of: cache,
-                    from: voter,
-                    timeout: cluster.defaultTimeout,
-                    orExpired: true
-                ) {
-                    found = stored
-                }
+                let found = await storedValue(key, at: voter)
                 guard let found, found.stamp == intent.known else { continue }
                 if found.ttlMilliseconds == 0 {
                     statistics.counters.add(.expiredHits)
@@ -116,6 +114,16 @@ final class StrictCache: Consistency {
             }
             throw error
         }
+    }
+
+    /// Returns the value that one voter stores, even if it has expired.
+    private func storedValue(_ key: HashedKey, at voter: PeerID) async -> FoundValue? {
+        if voter == cluster.me {
+            return entries.storedValue(key, orExpired: true)
+        }
+        let fetched = await cluster.fetch(key, of: cache, from: voter, timeout: cluster.defaultTimeout, orExpired: true)
+        guard case .found(let found) = fetched else { return nil }
+        return found
     }
 
     /// Always returns `nil`, because only a quorum could prove that an expired value is the newest.
@@ -142,11 +150,8 @@ final class StrictCache: Consistency {
         guard let (outcome, _) = try await quorum.read(key, responsesMin: quorum.sizes.readFrom) else {
             throw quorum.noQuorum(to: "read")
         }
-        return if case .hit(let found) = outcome {
-            found
-        } else {
-            nil
-        }
+        guard case .hit(let found) = outcome else { return nil }
+        return found
     }
 
     /// Always throws. An update would be a quorum read and then a quorum write, and voters cannot detect another write between the two.

@@ -2,6 +2,9 @@ internal import PeerCacheEngine
 
 /// Resolves a miss in a strict cache, in which the key's owner stores a loaded value at a quorum of voters.
 final class StrictResolver: MissResolver {
+    /// How often a load tries to get a stamp above the key's latest one, before it gives up on storing its result.
+    private static let stampAttemptsMax = 5
+
     private let cluster: Cluster
     private let entries: CacheEntries
     private let sourceLoader: SourceLoader
@@ -33,7 +36,7 @@ final class StrictResolver: MissResolver {
     func findOrLoad(_ key: HashedKey, lease: LoadToken) async -> LoadResult {
         var stamp = lease.stamp
         do {
-            for _ in 0..<5 {
+            for _ in 0..<Self.stampAttemptsMax {
                 // This read also moves the voters' clocks past the lease's stamp, because every frame carries this peer's clock.
                 guard let (outcome, placement) = try await quorum.read(key, responsesMin: quorum.sizes.leaseQuorum) else { break }
                 switch outcome {
@@ -42,15 +45,17 @@ final class StrictResolver: MissResolver {
                 case .miss(let highest) where highest >= stamp:
                     stamp = cluster.makeStamp(above: highest)
                 default:
-                    return await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
+                    let result = await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp) {
                         newest(key, outcome)
-                    } fill: {
-                        await quorum.fill($0, to: key, stamp, placement: placement)
-                    } ?? .absent()
+                    } fill: { content in
+                        await quorum.fill(content, to: key, stamp, placement: placement)
+                    }
+                    return result ?? .absent()
                 }
             }
             // There is no quorum, or the key is being written constantly. Do not store the loaded value, because it may already be stale.
-            return await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false }) ?? .notServing
+            let unstored = await sourceLoader.loadFromSource(key, lease: lease.stamp, storedAs: stamp, fill: { _ in false })
+            return unstored ?? .notServing
         } catch {
             return .failed(error)
         }
@@ -60,15 +65,12 @@ final class StrictResolver: MissResolver {
     private func newest(_ key: HashedKey, _ outcome: QuorumCall.Outcome) -> FoundValue? {
         switch outcome {
         case .hit(let found):
-            found
+            return found
         case .miss(let known):
-            if case .value(let found) = cachedFallback(key, known: known) {
-                found
-            } else {
-                nil
-            }
+            guard case .value(let found) = cachedFallback(key, known: known) else { return nil }
+            return found
         default:
-            nil
+            return nil
         }
     }
 

@@ -5,6 +5,7 @@ package import PeerCacheEngine
 package final class VoteTable: Votes {
     package let quorumSizes: QuorumSizes
     private let digest = Atomic<UInt64>(0)
+    /// One flag per slot, which is 1 if this peer votes on the slot in the placement that has ``digest``.
     private let slots = SlotBytes(0)
 
     init(_ sizes: QuorumSizes) {
@@ -17,6 +18,7 @@ package final class VoteTable: Votes {
         digest.load(ordering: .sequentiallyConsistent) == placement && slots[slot] == 1
     }
 
+    /// Publishes the slots on which this peer votes. The order of the steps ensures that no slot appears under the wrong placement.
     /// - Parameter before: The slots that were published last.
     package func replace(_ before: SlotSet, by voting: SlotSet, placement: UInt64) {
         var removed = before
@@ -65,32 +67,18 @@ package final class VoteTable: Votes {
     package func serve(_ request: CacheRequest) {
         let cache = request.cache
         let reply = request.reply
-        let routing = cache.cluster.routing
-        /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.
-        func mayLoad(_ intent: ReadIntent) -> Bool {
-            if !routing.isOwned(request.hash) {
-                reply.send(.notOwner(placement: routing.digest))
-            } else if !intent.canLoad(in: cache.descriptor) {
-                reply.send(.noLoader(miss: cache.statistics.missReason(request.key)))
-            } else if !cache.cluster.clock.accepts(intent.known) {
-                reply.reject(.clockSkew)
-            } else {
-                return true
-            }
-            return false
-        }
         switch request.message.request {
         case .get(let loader, let known, _):
             let intent = ReadIntent(loadedBy: loader == .caller ? .caller : .cache).knowing(known)
-            guard mayLoad(intent) else { return }
+            guard acceptLoad(request, intent: intent) else { return }
             cache.statistics.counters.add(.served)
             let key = request.key
             let miss = cache.statistics.missReason(key)
-            request.callers.joinLoad(key, of: cache.keyLoader, for: reply, intent: intent) {
-                cache.responder.respond(reply, with: $0, miss: miss)
+            request.callers.joinLoad(key, of: cache.keyLoader, for: reply, intent: intent) { result in
+                cache.responder.respond(reply, with: result, miss: miss)
             }
         case .refresh(let stamp):
-            if mayLoad(.get.knowing(stamp)) {
+            if acceptLoad(request, intent: .get.knowing(stamp)) {
                 cache.keyLoader.refresh(request.key, above: stamp)
             }
         case .getFromReplica(let allowsExpired), .fetch(let allowsExpired, _):
@@ -102,5 +90,24 @@ package final class VoteTable: Votes {
         default:
             reply.reject(.incompatible)
         }
+    }
+
+    /// Returns `true` if this peer owns the key and a loader exists here or at the caller. Otherwise rejects the request.
+    private func acceptLoad(_ request: CacheRequest, intent: ReadIntent) -> Bool {
+        let cache = request.cache
+        let routing = cache.cluster.routing
+        guard routing.isOwned(request.hash) else {
+            request.reply.send(.notOwner(placement: routing.digest))
+            return false
+        }
+        guard intent.canLoad(in: cache.descriptor) else {
+            request.reply.send(.noLoader(miss: cache.statistics.missReason(request.key)))
+            return false
+        }
+        guard cache.cluster.clock.accepts(intent.known) else {
+            request.reply.reject(.clockSkew)
+            return false
+        }
+        return true
     }
 }

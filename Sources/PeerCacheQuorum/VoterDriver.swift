@@ -13,11 +13,33 @@ package final class VoterDriver: Plugin {
         package var machine: VoterMachine
         /// The slots that were last published to ``votes``.
         var published = SlotSet()
+
+        var quorumSizes: QuorumSizes { votes.quorumSizes }
+
+        /// Makes requests see `slots` as the slots on which this peer votes, under the machine's placement.
+        mutating func publish(_ slots: SlotSet) {
+            votes.replace(published, by: slots, placement: machine.placement.digest)
+            published = slots
+        }
+
+        mutating func stopVoting() {
+            publish(SlotSet())
+        }
     }
 
     package struct State: Sendable {
         package var me: PeerID
         package var voters: [Voter] = []
+
+        func index(of sizes: QuorumSizes) -> Int? {
+            voters.firstIndex { $0.quorumSizes == sizes }
+        }
+    }
+
+    /// The effects of one machine whose requests have not been sent yet.
+    private struct PendingEffects {
+        let sizes: QuorumSizes
+        let effects: [VoterMachine.Effect]
     }
 
     /// A summary of the machines, for callers that must not wait for them.
@@ -30,7 +52,9 @@ package final class VoterDriver: Plugin {
 
     /// The maximum number of different quorum sizes that one peer supports.
     package static let quorumSizesMax = 8
+    /// The maximum number of seals that wait for the machines' queue. Further seals are refused, and their senders retry.
     static let maxQueuedSeals = 1_024
+    private static let busyTickInterval = Duration.milliseconds(10)
 
     package let state: Lock<State>
     private let configuration: VoterConfiguration
@@ -42,7 +66,7 @@ package final class VoterDriver: Plugin {
     private let isTickScheduled = Atomic(false)
 
     /// The effects that the machines produced for a new placement. They are held back until the placement has been published.
-    private let placementEffects = Lock<[(QuorumSizes, [VoterMachine.Effect])]>([])
+    private let placementEffects = Lock<[PendingEffects]>([])
     private let voterAdded = ChangeSignal()
     package let cluster: Cluster
     package let caches: CacheRegistry
@@ -69,12 +93,17 @@ package final class VoterDriver: Plugin {
 
     /// Returns the vote table for the given quorum sizes, and creates it if needed. Returns `nil` if there are too many tables.
     package func votes(of sizes: QuorumSizes) -> VoteTable? {
-        knownVotes(of: sizes) ?? state.withLock { add(sizes, to: &$0) }
+        if let known = knownVotes(of: sizes) {
+            return known
+        }
+        return state.withLock { add(sizes, to: &$0) }
     }
 
     /// Returns the vote table for the given quorum sizes, or `nil` if there is none yet. This does not wait for the machines.
     func knownVotes(of sizes: QuorumSizes) -> VoteTable? {
-        summary.withLock { $0.votes.first { $0.quorumSizes == sizes } }
+        summary.withLock { summary in
+            summary.votes.first { $0.quorumSizes == sizes }
+        }
     }
 
     private func add(_ sizes: QuorumSizes, to state: inout State) -> VoteTable? {
@@ -83,7 +112,8 @@ package final class VoterDriver: Plugin {
         }
         guard state.voters.count < Self.quorumSizesMax else { return nil }
         let votes = VoteTable(sizes)
-        state.voters.append(Voter(votes: votes, machine: VoterMachine(configuration, quorumSizes: sizes, me: state.me)))
+        let machine = VoterMachine(configuration, quorumSizes: sizes, me: state.me)
+        state.voters.append(Voter(votes: votes, machine: machine))
         summarize(state)
         voterAdded.notify()
         return votes
@@ -101,12 +131,13 @@ package final class VoterDriver: Plugin {
     var isBusy: Bool { summary.withLock { $0.isBusy } }
 
     private func summarize(_ state: State) {
-        let new = Summary(
-            votes: state.voters.map(\.votes),
-            nonVotingSlotCount: state.voters.reduce(0) { $0 + $1.machine.nonVotingCount },
-            pendingHandoffCount: state.voters.reduce(0) { $0 + $1.machine.pendingHandoffCount },
-            isBusy: state.voters.contains { $0.machine.isBusy }
-        )
+        var new = Summary()
+        for voter in state.voters {
+            new.votes.append(voter.votes)
+            new.nonVotingSlotCount += voter.machine.nonVotingCount
+            new.pendingHandoffCount += voter.machine.pendingHandoffCount
+            new.isBusy = new.isBusy || voter.machine.isBusy
+        }
         summary.withLock { $0 = new }
     }
 
@@ -115,15 +146,11 @@ package final class VoterDriver: Plugin {
     package func handle(_ event: PluginEvent) {
         switch event {
         case .willChangePlacement(let routing):
-            // When this returns, the peer no longer votes under the previous placement.
-            let input = VoterMachine.Input.placement(routing.placement, present: routing.reachableMembers)
-            let effects = state.withLock { state in
-                state.voters.indices.map { (state.voters[$0].votes.quorumSizes, step(input, $0, &state)) }
-            }
-            placementEffects.withLock { $0 = effects }
+            adoptPlacement(of: routing)
         case .didChangePlacement:
-            for (sizes, effects) in placementEffects.withLock({ exchange(&$0, with: []) }) {
-                send(effects, sizes)
+            let held = placementEffects.withLock { exchange(&$0, with: []) }
+            for pending in held {
+                send(pending.effects, for: pending.sizes)
             }
         case .newIdentity(let me):
             startOver(as: me)
@@ -132,27 +159,45 @@ package final class VoterDriver: Plugin {
         }
     }
 
+    /// Passes a new placement to all machines. When this returns, the peer no longer votes under the previous placement.
+    private func adoptPlacement(of routing: Routing) {
+        let input = VoterMachine.Input.placement(routing.placement, present: routing.reachableMembers)
+        let pending = state.withLock { state in
+            var pending: [PendingEffects] = []
+            for index in state.voters.indices {
+                let effects = step(input, voterAt: index, in: &state)
+                pending.append(PendingEffects(sizes: state.voters[index].quorumSizes, effects: effects))
+            }
+            return pending
+        }
+        placementEffects.withLock { $0 = pending }
+    }
+
     package func run() async {
         await voterAdded.wait { summary.withLock { !$0.votes.isEmpty } }
         while !Task.isCancelled {
             tick()
-            try? await ClusterClock.sleep(for: isBusy ? .milliseconds(10) : ClusterClock.untilNextTick)
+            try? await ClusterClock.sleep(for: isBusy ? Self.busyTickInterval : ClusterClock.untilNextTick)
         }
     }
 
     /// Schedules a tick of the machines, unless a tick is already queued.
     package func tick() {
         let allSizes = summary.withLock { $0.votes.map(\.quorumSizes) }
-        guard !allSizes.isEmpty, !isTickScheduled.exchange(true, ordering: .relaxed) else { return }
+        guard !allSizes.isEmpty else { return }
+        let wasScheduled = isTickScheduled.exchange(true, ordering: .relaxed)
+        guard !wasScheduled else { return }
+
         executor.execute { [self] in
-            self.isTickScheduled.store(false, ordering: .relaxed)
+            isTickScheduled.store(false, ordering: .relaxed)
             if cluster.tasks.isStopped {
                 return
             }
             for sizes in allSizes {
-                self.handle(.tick, sizes)
+                handle(.tick, for: sizes)
             }
-            self.cluster.changes.notify()  // Wake a leaving peer, which waits for `pendingHandoffCount` to reach zero.
+            // Wake a leaving peer, which waits for `pendingHandoffCount` to reach zero.
+            cluster.changes.notify()
         }
     }
 
@@ -167,118 +212,129 @@ package final class VoterDriver: Plugin {
         until deadline: Int64,
         completion: @escaping @Sendable (SealResponse?) -> Void
     ) {
-        guard queuedSeals.add(1, ordering: .relaxed).newValue <= Self.maxQueuedSeals else {
+        let queuedCount = queuedSeals.add(1, ordering: .relaxed).newValue
+        guard queuedCount <= Self.maxQueuedSeals else {
             queuedSeals.subtract(1, ordering: .relaxed)
-            return completion(nil)
+            completion(nil)
+            return
         }
-        executor.execute {
-            self.queuedSeals.subtract(1, ordering: .relaxed)
-            completion(ClusterClock.monotonicNanoseconds < deadline ? self.respond(seal, sizes) : nil)
+        executor.execute { [self] in
+            queuedSeals.subtract(1, ordering: .relaxed)
+            guard ClusterClock.monotonicNanoseconds < deadline else {
+                completion(nil)
+                return
+            }
+            completion(answer(seal, for: sizes))
         }
     }
 
-    private func respond(_ seal: Seal, _ sizes: QuorumSizes) -> SealResponse? {
-        let (response, isNew): (SealResponse?, Bool) = state.withLock { state in
-            guard let position = state.voters.firstIndex(where: { $0.votes.quorumSizes == sizes }) else {
-                return (nil, add(sizes, to: &state) != nil)
+    private func answer(_ seal: Seal, for sizes: QuorumSizes) -> SealResponse? {
+        var hasAddedMachine = false
+        let response = state.withLock { state -> SealResponse? in
+            guard let index = state.index(of: sizes) else {
+                hasAddedMachine = add(sizes, to: &state) != nil
+                return nil
             }
-            return (state.voters[position].machine.answer(seal), false)
+            return state.voters[index].machine.answer(seal)
         }
         // No local cache has these quorum sizes, but this peer must still vote, using its eviction watermarks. The machine that was just
         // added for this purpose does not know the placement yet. Request the placement, and let the sender retry the seal.
-        if isNew {
+        if hasAddedMachine {
             cluster.tasks.start { self.requestPlacement() }
         }
         return response
     }
 
+    /// Resets all machines, because the peer continues under a new ID with an empty store.
     package func startOver(as me: PeerID) {
         state.withLock { state in
             state.me = me
-            for position in state.voters.indices {
-                state.voters[position].machine.reset(as: me)
-                publish(SlotSet(), &state.voters[position])
+            for index in state.voters.indices {
+                state.voters[index].machine.reset(as: me)
+                state.voters[index].stopVoting()
             }
             summarize(state)
             replicator.state.withLock { $0.voterSlots = [:] }
         }
     }
 
-    private func handle(_ input: VoterMachine.Input, _ sizes: QuorumSizes) {
-        let effects = state.withLock { state in
-            state.voters.firstIndex { $0.votes.quorumSizes == sizes }.map { step(input, $0, &state) } ?? []
+    private func handle(_ input: VoterMachine.Input, for sizes: QuorumSizes) {
+        let effects = state.withLock { state -> [VoterMachine.Effect] in
+            guard let index = state.index(of: sizes) else { return [] }
+            return step(input, voterAt: index, in: &state)
         }
-        send(effects, sizes)
+        send(effects, for: sizes)
     }
 
     // MARK: Effects
 
-    private func step(_ input: VoterMachine.Input, _ position: Int, _ state: inout State) -> [VoterMachine.Effect] {
+    /// Passes an input to one machine, and applies its local effects. Pass the result to ``send(_:for:)`` after releasing the lock.
+    private func step(_ input: VoterMachine.Input, voterAt index: Int, in state: inout State) -> [VoterMachine.Effect] {
         var effects: [VoterMachine.Effect] = []
-        state.voters[position].machine.handle(input, now: cluster.clock.now(), into: &effects)
+        state.voters[index].machine.handle(input, now: cluster.clock.now(), into: &effects)
         if case .placement = input {
-            publish(SlotSet(), &state.voters[position])
+            state.voters[index].stopVoting()
         }
         if !effects.isEmpty {
             // Strict and primary-backup caches share the store's slots, so the replicator's lock serializes all changes to slots.
-            replicator.state.withLock { apply(effects, &state.voters[position], &$0) }
+            replicator.state.withLock { replicatorState in
+                apply(effects, to: &state.voters[index], replicatorState: &replicatorState)
+            }
         }
         summarize(state)
         return effects
     }
 
-    private func apply(_ effects: [VoterMachine.Effect], _ voter: inout Voter, _ replicas: inout Replicator.State) {
-        let sizes = voter.votes.quorumSizes
-        replicas.voterSlots[sizes] = voter.machine.storedSlots
-        let indices = caches.all.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
+    /// Carries out the effects that change the store or the vote table.
+    private func apply(_ effects: [VoterMachine.Effect], to voter: inout Voter, replicatorState: inout Replicator.State) {
+        let sizes = voter.quorumSizes
+        replicatorState.voterSlots[sizes] = voter.machine.storedSlots
+        let cacheIndices = caches.all.filter { $0.descriptor.quorumSizes == sizes }.map(\.index)
         for effect in effects {
             switch effect {
             case .adopt(let slot):
-                replicator.store.beginTransfer(slot, indices)
+                replicator.store.beginTransfer(slot, cacheIndices)
             case .discard(let slot):
-                replicator.discard(slot, replicas, of: indices)
+                replicator.discard(slot, replicatorState, of: cacheIndices)
             case .reset(let slot):
-                // Raise the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
-                let stamp = cluster.makeStamp(above: .zero)
-                for bucket in BucketIndex.all(of: slot) {
-                    let watermark = { (cache: CacheIndex) in indices.contains(cache) ? stamp : .zero }
-                    replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
-                    replicator.store.raiseWatermark(of: bucket, to: stamp, cacheWatermark: watermark)
-                }
+                reset(slot, of: cacheIndices)
             case .votes(let slots):
-                var new = slots
-                new.subtract(voter.published)
-                for slot in new.slots {
-                    replicator.store.endTransfer(slot) { indices.contains($0) }
+                var addedSlots = slots
+                addedSlots.subtract(voter.published)
+                for slot in addedSlots.slots {
+                    replicator.store.endTransfer(slot) { cacheIndices.contains($0) }
                 }
-                publish(slots, &voter)
+                voter.publish(slots)
             case .call, .synchronize:
                 break
             }
         }
     }
 
-    private func publish(_ slots: SlotSet, _ voter: inout Voter) {
-        voter.votes.replace(voter.published, by: slots, placement: voter.machine.placement.digest)
-        voter.published = slots
+    /// Raises the slot's eviction watermarks above all earlier writes, so that no read returns an earlier value.
+    private func reset(_ slot: Slot, of cacheIndices: [CacheIndex]) {
+        let stamp = cluster.makeStamp(above: .zero)
+        func watermark(of cache: CacheIndex) -> Stamp {
+            cacheIndices.contains(cache) ? stamp : .zero
+        }
+        for bucket in BucketIndex.all(of: slot) {
+            replicator.store.dropStaleEntries(bucket, now: cluster.clock.tick(), below: watermark)
+            replicator.store.raiseWatermark(of: bucket, to: stamp, cacheWatermark: watermark)
+        }
     }
 
-    private func send(_ effects: [VoterMachine.Effect], _ sizes: QuorumSizes) {
+    /// Carries out the effects that contact other peers.
+    private func send(_ effects: [VoterMachine.Effect], for sizes: QuorumSizes) {
         for effect in effects {
             switch effect {
             case .call(let id, let request, let other):
-                let executor =
-                    if case .pull = request {
-                        transferExecutor
-                    } else {
-                        executor
-                    }
-                let task = cluster.tasks.start(on: executor) {
-                    self.handle(.answered(id, await self.send(request, sizes, of: other)), sizes)
+                let task = cluster.tasks.start(on: executor(for: request)) { [self] in
+                    let response = await call(other, with: request, for: sizes)
+                    handle(.answered(id, response), for: sizes)
                 }
                 // Too many tasks are running, so the machine has to ask again later.
                 if task == nil {
-                    handle(.answered(id, .none), sizes)
+                    handle(.answered(id, .none), for: sizes)
                 }
             case .synchronize(let other):
                 cluster.synchronize(with: other)
@@ -288,26 +344,12 @@ package final class VoterDriver: Plugin {
         }
     }
 
-    private func send(_ request: VoterMachine.Request, _ sizes: QuorumSizes, of other: PeerID) async -> VoterMachine.Response {
+    private func executor(for request: VoterMachine.Request) -> QueueExecutor {
         switch request {
-        case .seal(let seal):
-            let message = Message(.seal(placement: seal.placement), body: PayloadEncoder.seal(seal, sizes))
-            let response = await cluster.call(other, message, timeout: Replicator.transferTimeout)
-            if case .notOwner = response {
-                return .placementMismatch
-            }
-            guard case .body(let body) = response else { return .none }
-            let decoded = body.withUnsafeReadableBytes { bytes in
-                try? PayloadDecoder.sealAnswer(bytes, clearWatermark: replicator.clear)
-            }
-            return decoded.map { .sealed($0) } ?? .none
-        case .pull(let pull):
-            let message = Message(.pull(allowsExpired: true), body: PayloadEncoder.pull(pull))
-            guard case .body(let body) = await cluster.call(other, message, timeout: Replicator.requestTimeout),
-                let batch = body.withUnsafeReadableBytes({ replicator.slotExchange.apply($0, request: pull, quorumSizes: sizes) })
-            else { return .none }
-            let (result, _) = await replicator.finish(batch, from: other)
-            return .pulled(slots: result.slots, next: result.next, bytes: result.bytes)
+        case .seal:
+            executor
+        case .pull:
+            transferExecutor
         }
     }
 }

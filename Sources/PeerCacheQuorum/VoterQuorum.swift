@@ -2,6 +2,9 @@ internal import PeerCacheEngine
 
 /// Reads and writes a key of a strict cache at a quorum of its voters, and retries while the peers disagree on who the voters are.
 final class VoterQuorum: Sendable {
+    private static let minBackoff = Duration.milliseconds(5)
+    private static let maxBackoff = Duration.milliseconds(100)
+
     private let cluster: Cluster
     private let cache: CacheDescriptor
     private let localVoter: LocalVoter
@@ -14,25 +17,23 @@ final class VoterQuorum: Sendable {
         self.statistics = statistics
     }
 
-    private static let minBackoff = Duration.milliseconds(5)
-
-    private static let maxBackoff = Duration.milliseconds(100)
-
     var sizes: QuorumSizes { localVoter.quorumSizes }
 
+    /// Returns the key's voters. If this peer is one of them, it comes first.
     func voters(of hash: UInt64, _ routing: Routing) -> [PeerID] {
         let voterIDs = routing.replicas(hash, copies: sizes.copies)
-        return voterIDs.contains(cluster.me) ? [cluster.me] + voterIDs.filter { $0 != cluster.me } : voterIDs
+        guard voterIDs.contains(cluster.me) else { return voterIDs }
+        return [cluster.me] + voterIDs.filter { $0 != cluster.me }
     }
 
     private var quorumDeadline: Int64 { ClusterClock.monotonicNanoseconds &+ cluster.defaultTimeout.nanoseconds }
 
     /// Retries `attempt` with the key's current voters until it returns a result. Returns `nil` if the deadline passes first.
-    private func withQuorumRetries<R>(
+    private func withQuorumRetries<Result>(
         on hash: UInt64,
         deadline: Int64,
-        _ attempt: (Routing, [PeerID]) async throws -> R?
-    ) async throws -> R? {
+        _ attempt: (Routing, [PeerID]) async throws -> Result?
+    ) async throws -> Result? {
         var backoff = Self.minBackoff
         while true {
             let routing = cluster.routing
@@ -64,8 +65,8 @@ final class VoterQuorum: Sendable {
         let deadline = quorumDeadline
         return try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters in
             let machine = QuorumRead(sizes, voters: voters.count, responsesMin: responsesMin)
-            let outcome = await QuorumCall(localVoter, key, .read(machine), voters: voters, placement: routing.digest, deadline: deadline)
-                .run()
+            let call = QuorumCall(localVoter, key, .read(machine), voters: voters, placement: routing.digest, deadline: deadline)
+            let outcome = await call.run()
             return switch outcome {
             case .hit, .miss:
                 (outcome, routing.digest)
@@ -83,14 +84,8 @@ final class VoterQuorum: Sendable {
         let voters = voters(of: key.hash, routing)
         guard routing.digest == placement else { return false }
         let write = QuorumWrite(sizes, voters: voters.count, stamp: lease)
-        let outcome = await QuorumCall(
-            localVoter,
-            key,
-            .write(write, content),
-            voters: voters,
-            placement: placement,
-            deadline: quorumDeadline
-        ).run()
+        let call = QuorumCall(localVoter, key, .write(write, content), voters: voters, placement: placement, deadline: quorumDeadline)
+        let outcome = await call.run()
         if case .stored = outcome {
             return true
         }
@@ -104,14 +99,8 @@ final class VoterQuorum: Sendable {
         var firstStamp: Stamp?
         let stored = try await withQuorumRetries(on: key.hash, deadline: deadline) { routing, voters -> Stamp? in
             let write = QuorumWrite(sizes, voters: voters.count, stamp: firstStamp)
-            let outcome = await QuorumCall(
-                localVoter,
-                key,
-                .write(write, content),
-                voters: voters,
-                placement: routing.digest,
-                deadline: deadline
-            ).run()
+            let call = QuorumCall(localVoter, key, .write(write, content), voters: voters, placement: routing.digest, deadline: deadline)
+            let outcome = await call.run()
             switch outcome {
             case .stored(let stamp):
                 return stamp

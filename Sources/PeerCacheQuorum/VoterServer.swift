@@ -52,11 +52,15 @@ package struct VoterServer: Plugin {
     private func ballot(_ message: IncomingMessage, _ sizes: QuorumSizes?, _ placement: UInt64) -> Ballot? {
         let reply = message.reply
         let cache = voters.caches[message.cache]
-        guard let sizes,
-            cache.map({ $0.descriptor.acceptsFingerprint(types: message.fingerprint) && $0.descriptor.quorumSizes == sizes }) ?? true
-        else {
-            reply.reject(sizes == nil ? .malformed : .incompatible)
+        guard let sizes else {
+            reply.reject(.malformed)
             return nil
+        }
+        if let descriptor = cache?.descriptor {
+            guard descriptor.acceptsFingerprint(types: message.fingerprint), descriptor.quorumSizes == sizes else {
+                reply.reject(.incompatible)
+                return nil
+            }
         }
         guard let votes = cache?.votes as? VoteTable ?? voters.knownVotes(of: sizes) else {
             reply.send(abstention(under: placement))
@@ -75,14 +79,15 @@ package struct VoterServer: Plugin {
 
     private func read(_ message: IncomingMessage, _ value: Request.WantedValue, _ ballot: Ballot) {
         guard ballot.isVoting else {
-            return ballot.reply.send(abstention(under: ballot.placement))
+            ballot.reply.send(abstention(under: ballot.placement))
+            return
         }
         guard let cache = ballot.cache else {
             // The cache is not registered here, so vote with the bucket's watermark, as if every entry had been evicted.
-            return cast(
-                .vote(.init(latestKnownStamp: voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash)), hasEntry: false)),
-                ballot
-            )
+            let watermark = voters.replicator.store.watermark(of: BucketIndex(hash: ballot.hash))
+            let vote = QuorumRead.Response(latestKnownStamp: watermark, hasEntry: false)
+            cast(.vote(vote), ballot)
+            return
         }
         let request = CacheRequest(message, cache: cache, callers: callers)
         if value != .none {
@@ -96,27 +101,27 @@ package struct VoterServer: Plugin {
                 return
             }
         }
-        cast(.vote(LocalVoter(of: cache, votes: ballot.votes).localState(request.view)), ballot)
+        let voter = LocalVoter(of: cache, votes: ballot.votes)
+        cast(.vote(voter.localState(request.view)), ballot)
     }
 
     private func store(_ message: IncomingMessage, _ stamp: Stamp, _ ballot: Ballot) {
         guard cluster.clock.accepts(stamp) else {
             cluster.counters.add(.clockSkew)
-            return ballot.reply.reject(.clockSkew)
+            ballot.reply.reject(.clockSkew)
+            return
         }
         // Store the write even if this peer is not voting. In that case the response is an abstention.
         let wasVoting = ballot.isVoting
         var result = WriteResult.discarded
         if let cache = ballot.cache {
-            result = LocalVoter(of: cache, votes: ballot.votes).store(
-                message.content,
-                to: KeyView(bytes: message.key, hash: ballot.hash),
-                stamp: stamp
-            )
+            let voter = LocalVoter(of: cache, votes: ballot.votes)
+            result = voter.store(message.content, to: KeyView(bytes: message.key, hash: ballot.hash), stamp: stamp)
         } else {
             voters.replicator.store.raiseWatermark(of: BucketIndex(hash: ballot.hash), to: stamp) { _ in .zero }
         }
-        cast(wasVoting ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement), ballot)
+        let response = wasVoting ? .applied(ResponseStatus(result), stamp) : abstention(under: ballot.placement)
+        cast(response, ballot)
     }
 
     private func cast(_ vote: Response, _ ballot: Ballot) {
@@ -127,11 +132,13 @@ package struct VoterServer: Plugin {
         let reply = message.reply
         let replicator = voters.replicator
         guard let (seal, sizes) = try? PayloadDecoder.seal(message.body, placement: placement) else {
-            return reply.reject(.malformed)
+            reply.reject(.malformed)
+            return
         }
         voters.respond(seal, sizes, until: message.deadline) { [cluster] response in
             guard let response else {
-                return reply.send(cluster.notOwner)
+                reply.send(cluster.notOwner)
+                return
             }
             let bytes = PayloadEncoder.sealAnswer(response, clearWatermarks: replicator.slotExchange.clearedCaches)
             reply.send(.body(ByteBuffer(bytes: bytes)))
