@@ -5,7 +5,8 @@
 // - A write goes through ``CacheClient``, ``PrimaryBackupCache``, ``KeyOwner`` and ``ReplicaWriter``.
 // - A membership change starts in `PlacementUpdater.swift`, and ``Replicator`` then moves the slots.
 //
-// The engine imports no feature module, although it has branches for strict caches and regions. Features attach through `Plugin.swift`.
+// The engine imports no feature module, although it has branches for strict caches and regions. Features attach through
+// ``Plugin``, ``WriteObserver``, ``BackingStore`` and ``Votes``.
 
 @_exported public import PeerCacheNearCache
 @_exported public import PeerCacheRPC

@@ -1,0 +1,22 @@
+/// This peer's role as a voter for strict caches, which use quorums instead of the primary-backup protocol.
+package protocol Votes: AnyObject, Sendable {
+    var quorumSizes: QuorumSizes { get }
+    /// Returns whether this peer is one of the slot's voters in the given placement.
+    func contains(_ slot: Slot, placement: UInt64) -> Bool
+    /// Creates the component that takes the place of a cache's ``PrimaryBackupResolver``.
+    func makeResolver(for local: LocalComponents, sourceLoader: SourceLoader) -> any MissResolver
+    /// Creates the component that takes the place of a cache's ``PrimaryBackupCache``.
+    func makeConsistency(for local: LocalComponents, keyLoader: KeyLoader, fallbackLoader: FallbackLoader) -> any Consistency
+    /// Serves a request that is addressed to a key's owner. For strict caches, this replaces ``OwnerServer``.
+    func serve(_ request: CacheRequest)
+}
+
+/// The lowest components of a cache, on which ``Votes`` builds the components of a strict cache.
+package struct LocalComponents: Sendable {
+    package let cluster: Cluster
+    package let cache: CacheDescriptor
+    package let entries: CacheEntries
+    package let statistics: CacheStatistics
+    package let nearCache: NearEntries
+    package let inputs: InputTracker
+}

@@ -1,0 +1,36 @@
+/// An external store behind one cache. The owner of a key reads it before running the loader.
+package protocol BackingStore: AnyObject, WriteObserver {
+    /// Looks up a key that no peer has. The caller puts the value in the cache.
+    /// - Parameter stamp: The stamp that the value will be stored with.
+    func readThrough(
+        _ key: HashedKey,
+        of cache: CacheDescriptor,
+        _ entries: CacheEntries,
+        _ statistics: CacheStatistics,
+        stamp: Stamp
+    ) async -> ReadThrough
+    /// Queues a loaded value to be written to the store.
+    func writeBehind(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp)
+    /// Calls `next` when all writes of the key have reached the store. If the store is unreachable, `next` is called without waiting.
+    func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void)
+    /// Invalidates the cache's entries up to `stamp`, then calls `next`. If the store is unreachable, `next` is called without waiting.
+    func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void)
+}
+
+/// The result of looking up a key in a `BackingStore`.
+package enum ReadThrough: Sendable {
+    /// - Parameter ttl: The TTL to store the value with, measured from the value's stamp.
+    case found(FoundValue, ttl: Duration?)
+    /// The store has no value for the key.
+    case miss
+    /// The store was not asked, did not answer, or has a stale value.
+    case unknown
+
+    var isMiss: Bool {
+        if case .miss = self {
+            true
+        } else {
+            false
+        }
+    }
+}
