@@ -6,13 +6,29 @@ internal import PeerCacheEngine
 /// differ in their bytes are different keys. They are loaded in separate calls, because the loader's dictionary cannot hold both.
 final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     typealias Loader = @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
-    private typealias Waiter = CheckedContinuation<Loaded<Value>?, any Error>
+    private typealias Continuation = CheckedContinuation<Loaded<Value>?, any Error>
+    private typealias BatchID = UInt64
+    /// Waiter IDs increase, so they also give the order of arrival.
+    private typealias WaiterID = UInt64
+
+    /// A single-key load that is waiting for the result of its batch.
+    private struct Waiter {
+        let key: Key
+        let continuation: Continuation
+        let context: LoadContext?
+    }
+
+    /// The keys of one call to the loader. No two of them are equal in Swift.
+    private struct LoaderCall {
+        var keys: [Key] = []
+        var keyBytes: Set<[UInt8]> = []
+    }
 
     private struct Batch {
         var keys: [Key] = []
-        var waiters: [UInt64: (key: Key, waiter: Waiter, context: LoadContext?)] = [:]
+        var waiters: [WaiterID: Waiter] = [:]
         /// The task that collects keys and then calls the loader.
-        var task: UInt64?
+        let task: UInt64
         /// The bytes of the keys. Empty until the loader is called.
         var loadingKeys: Set<[UInt8]> = []
     }
@@ -34,16 +50,63 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
 
     private struct State {
-        var batches: [UInt64: Batch] = [:]
+        var batches: [BatchID: Batch] = [:]
         /// The batch that still accepts keys, for each origin. A loader's own reads must not join a batch of new requests. Otherwise the
         /// loader would wait for that batch, and that batch's loader would wait for the next one. Under steady traffic, this chain would
         /// never end.
-        var openBatches: [Origin: UInt64] = [:]
+        var openBatches: [Origin: BatchID] = [:]
         var lastID: UInt64 = 0
 
         mutating func makeID() -> UInt64 {
             lastID += 1
             return lastID
+        }
+
+        /// Returns the number of keys in a batch, or nil if the batch no longer accepts keys.
+        func keyCount(ofOpenBatch batchID: BatchID, origin: Origin) -> Int? {
+            guard openBatches[origin] == batchID else { return nil }
+            return batches[batchID]?.keys.count
+        }
+
+        /// Stops a batch from accepting keys.
+        mutating func close(_ batchID: BatchID, origin: Origin) {
+            if openBatches[origin] == batchID {
+                openBatches[origin] = nil
+            }
+        }
+
+        /// Adds a waiter to the origin's open batch, and closes the batch if it is then full. Returns false if no batch is open.
+        mutating func joinOpenBatch(_ waiter: Waiter, id: WaiterID, origin: Origin, keysMax: Int) -> Bool {
+            guard let batchID = openBatches[origin], let keyCount = batches[batchID]?.keys.count else { return false }
+            batches[batchID]?.keys.append(waiter.key)
+            batches[batchID]?.waiters[id] = waiter
+            if keyCount + 1 >= keysMax {
+                close(batchID, origin: origin)
+            }
+            return true
+        }
+
+        /// Removes a waiter. If it was the last one, also removes its batch and returns the batch's task.
+        mutating func removeWaiter(_ id: WaiterID, origin: Origin) -> (waiter: Waiter?, abandonedTask: UInt64?) {
+            guard let batchID = batches.first(where: { $0.value.waiters[id] != nil })?.key else {
+                return (nil, nil)
+            }
+            let waiter = batches[batchID]?.waiters.removeValue(forKey: id)
+            guard batches[batchID]?.waiters.isEmpty == true else {
+                return (waiter, nil)
+            }
+            close(batchID, origin: origin)
+            let batch = batches.removeValue(forKey: batchID)
+            return (waiter, batch?.task)
+        }
+
+        /// Removes and returns the waiters for the keys of one loader call.
+        mutating func takeWaiters(for call: LoaderCall, in batchID: BatchID) -> [WaiterID: Waiter] {
+            let waiters = batches[batchID]?.waiters.filter { _, waiter in call.keyBytes.contains(waiter.key.keyBytes) } ?? [:]
+            for id in waiters.keys {
+                batches[batchID]?.waiters[id] = nil
+            }
+            return waiters
         }
     }
 
@@ -63,10 +126,18 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
     }
 
     func isLoading(_ key: [UInt8]) -> Bool {
-        state.withLock { $0.batches.values.contains { $0.loadingKeys.contains(key) } }
+        state.withLock { state in
+            state.batches.values.contains { $0.loadingKeys.contains(key) }
+        }
     }
 
-    var largestRunningBatch: Int { state.withLock { state in state.batches.values.map(\.loadingKeys.count).max() ?? 0 } }
+    var largestRunningBatch: Int {
+        state.withLock { state in
+            state.batches.values.map(\.loadingKeys.count).max() ?? 0
+        }
+    }
+
+    // MARK: Waiting for a batch
 
     /// Loads a key as part of a batch. Returns nil if too many batches are already running.
     func load(_ key: Key) async throws -> Loaded<Value>? {
@@ -74,8 +145,10 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         let renewal = LoadContext.current?.inputs?.renewal?.reason
         let origin = Origin(depth: LoadContext.currentDepth, privateLoads: PrivateLoads.joining, renewal: renewal)
         return try await withTaskCancellationHandler {
-            try await withCheckedThrowingContinuation { (waiter: Waiter) in
-                addWaiter(key, id, waiter, origin: origin)
+            try await withCheckedThrowingContinuation { (continuation: Continuation) in
+                let waiter = Waiter(key: key, continuation: continuation, context: LoadContext.current)
+                addWaiter(waiter, id: id, origin: origin)
+                // If the task was already cancelled, the handler below ran before the waiter existed.
                 if Task.isCancelled {
                     cancelWaiter(id, origin: origin)
                 }
@@ -85,122 +158,131 @@ final class LoadBatcher<Key: CacheKey, Value: Sendable>: KeyBatcher {
         }
     }
 
-    private func addWaiter(_ key: Key, _ id: UInt64, _ waiter: Waiter, origin: Origin) {
-        let context = LoadContext.current
-        let keysMax = context?.inputs == nil ? countMax : min(countMax, InputRecorder.batchKeysMax)
-        let isStarted = state.withLock { state in
-            if let batch = state.openBatches[origin], state.batches[batch] != nil {
-                state.batches[batch]?.keys.append(key)
-                state.batches[batch]?.waiters[id] = (key, waiter, context)
-                if let count = state.batches[batch]?.keys.count, count >= keysMax {
-                    state.openBatches[origin] = nil
-                }
+    private func addWaiter(_ waiter: Waiter, id: WaiterID, origin: Origin) {
+        let recordsInputs = waiter.context?.inputs != nil
+        let keysMax = recordsInputs ? min(countMax, InputRecorder.batchKeysMax) : countMax
+        let isAdded = state.withLock { state in
+            if state.joinOpenBatch(waiter, id: id, origin: origin, keysMax: keysMax) {
                 return true
             }
-            let batch = state.makeID()
-            // The task cannot finish before its batch is registered, because its first step takes this lock.
-            guard let task = tasks.start({ await self.run(batch, origin: origin) }) else { return false }
-            state.batches[batch] = Batch(keys: [key], waiters: [id: (key, waiter, context)], task: task)
-            if countMax > 1 {
-                state.openBatches[origin] = batch
-            }
-            return true
+            return startBatch(with: waiter, id: id, origin: origin, state: &state)
         }
-        if !isStarted {
-            waiter.resume(returning: nil)
+        if !isAdded {
+            waiter.continuation.resume(returning: nil)
         }
+    }
+
+    /// Starts a batch for its first waiter. Returns false if too many batches are running.
+    private func startBatch(with waiter: Waiter, id: WaiterID, origin: Origin, state: inout State) -> Bool {
+        let batchID = state.makeID()
+        // The task cannot finish before its batch is registered, because its first step takes the lock that the caller holds.
+        let task = tasks.start { await self.run(batchID, origin: origin) }
+        guard let task else { return false }
+
+        state.batches[batchID] = Batch(keys: [waiter.key], waiters: [id: waiter], task: task)
+        if countMax > 1 {
+            state.openBatches[origin] = batchID
+        }
+        return true
     }
 
     /// Removes a cancelled waiter, and cancels its batch if no other waiter remains.
-    private func cancelWaiter(_ id: UInt64, origin: Origin) {
-        let (waiter, task): (Waiter?, UInt64?) = state.withLock { state in
-            guard let batch = state.batches.first(where: { $0.value.waiters[id] != nil })?.key else {
-                return (nil, nil)
-            }
-            let waiter = state.batches[batch]?.waiters.removeValue(forKey: id)?.waiter
-            guard state.batches[batch]?.waiters.isEmpty == true else {
-                return (waiter, nil)
-            }
-            if state.openBatches[origin] == batch {
-                state.openBatches[origin] = nil
-            }
-            return (waiter, state.batches.removeValue(forKey: batch)?.task)
-        }
-        if let task {
+    private func cancelWaiter(_ id: WaiterID, origin: Origin) {
+        let removed = state.withLock { $0.removeWaiter(id, origin: origin) }
+        if let task = removed.abandonedTask {
             tasks.cancel(task)
         }
-        waiter?.resume(throwing: CancellationError())
+        removed.waiter?.continuation.resume(throwing: CancellationError())
     }
 
-    /// Returns the contexts of the loads that are waiting for a batch, in the order of their arrival.
-    private func callerContexts(of batch: UInt64) -> [LoadContext] {
-        let waiters = state.withLock { $0.batches[batch]?.waiters ?? [:] }
-        return waiters.keys.sorted().compactMap { waiters[$0]?.context }
+    // MARK: Running a batch
+
+    private func run(_ batchID: BatchID, origin: Origin) async {
+        let keys = await collectKeys(of: batchID, origin: origin)
+        let (calls, loadingKeys) = Self.splitIntoCalls(keys)
+        state.withLock { $0.batches[batchID]?.loadingKeys = loadingKeys }
+
+        for call in calls {
+            await perform(call, in: batchID, origin: origin)
+        }
+
+        // A waiter is left over only if its key type produces different bytes on each call. Report such keys as absent.
+        let remaining = state.withLock { $0.batches.removeValue(forKey: batchID)?.waiters ?? [:] }
+        for waiter in remaining.values {
+            waiter.continuation.resume(returning: Loaded(nil))
+        }
     }
 
-    private func run(_ batch: UInt64, origin: Origin) async {
+    /// Waits while keys keep arriving, then closes the batch and returns its keys.
+    private func collectKeys(of batchID: BatchID, origin: Origin) async -> [Key] {
         var previousCount = 0
         for _ in 0..<Self.pausesMax {
-            let keyCount = state.withLock { $0.openBatches[origin] == batch ? $0.batches[batch]?.keys.count : nil }
+            let keyCount = state.withLock { $0.keyCount(ofOpenBatch: batchID, origin: origin) }
             guard let keyCount, keyCount > previousCount else { break }
             previousCount = keyCount
             try? await ClusterClock.sleep(for: Self.pause)
         }
-        let keys = state.withLock { state in
-            if state.openBatches[origin] == batch {
-                state.openBatches[origin] = nil
-            }
-            return state.batches[batch]?.keys ?? []
+        return state.withLock { state in
+            state.close(batchID, origin: origin)
+            return state.batches[batchID]?.keys ?? []
         }
-        var calls: [(keys: [Key], bytes: Set<[UInt8]>)] = []
+    }
+
+    /// Distributes keys over loader calls. One call is enough, unless some keys are equal in Swift but differ in their bytes.
+    private static func splitIntoCalls(_ keys: [Key]) -> (calls: [LoaderCall], allKeyBytes: Set<[UInt8]>) {
+        var calls: [LoaderCall] = []
         var equalKeyCounts: [Key: Int] = [:]
-        var seen: Set<[UInt8]> = []
-        // Skip duplicates. A key can be requested twice if it was removed while the batch was collecting keys.
-        for key in keys where seen.insert(key.keyBytes).inserted {
-            let call = equalKeyCounts[key, default: 0]
-            equalKeyCounts[key] = call + 1
-            if call == calls.count {
-                calls.append(([], []))
+        var allKeyBytes: Set<[UInt8]> = []
+        for key in keys {
+            // Skip duplicates. A key can be requested twice if it was removed while the batch was collecting keys.
+            let isNew = allKeyBytes.insert(key.keyBytes).inserted
+            guard isNew else { continue }
+
+            let callIndex = equalKeyCounts[key, default: 0]
+            equalKeyCounts[key] = callIndex + 1
+            if callIndex == calls.count {
+                calls.append(LoaderCall())
             }
-            calls[call].keys.append(key)
-            calls[call].bytes.insert(key.keyBytes)
+            calls[callIndex].keys.append(key)
+            calls[callIndex].keyBytes.insert(key.keyBytes)
         }
-        state.withLock { [seen] in $0.batches[batch]?.loadingKeys = seen }
-        for call in calls {
-            let callers = callerContexts(of: batch)
-            // It is unknown which read was made for which key, so every key depends on all inputs of the call.
-            let inputs = callers.compactMap(\.inputs).first?.makeSibling()
-            let context = LoadContext(
-                depth: origin.depth,
-                batcher: ObjectIdentifier(self),
-                privateLoads: origin.privateLoads ?? PrivateLoads(),
-                inputs: inputs,
-                tracker: callers.compactMap(\.tracker).first
-            )
-            let result: Result<[Key: Loaded<Value>], any Error>
-            do {
-                result = .success(try await context.run { try await loader(call.keys) })
-            } catch {
-                result = .failure(error)
-            }
-            let waiters = state.withLock { state in
-                let waiters = state.batches[batch]?.waiters.filter { call.bytes.contains($0.value.key.keyBytes) } ?? [:]
-                for id in waiters.keys {
-                    state.batches[batch]?.waiters[id] = nil
-                }
-                return waiters
-            }
-            for (_, waiting) in waiters.sorted(by: { $0.key < $1.key }) {
-                if let inputs {
-                    waiting.context?.inputs?.merge(inputs)
-                }
-                waiting.waiter.resume(with: result.map { $0[waiting.key] ?? Loaded(nil) })
-            }
+        return (calls, allKeyBytes)
+    }
+
+    /// Calls the loader, and resumes the waiters for the call's keys in the order of their arrival.
+    private func perform(_ call: LoaderCall, in batchID: BatchID, origin: Origin) async {
+        let callers = callerContexts(of: batchID)
+        // It is unknown which read was made for which key, so every key depends on all inputs of the call.
+        let inputs = callers.compactMap(\.inputs).first?.makeSibling()
+        let context = LoadContext(
+            depth: origin.depth,
+            batcher: ObjectIdentifier(self),
+            privateLoads: origin.privateLoads ?? PrivateLoads(),
+            inputs: inputs,
+            tracker: callers.compactMap(\.tracker).first
+        )
+
+        let result: Result<[Key: Loaded<Value>], any Error>
+        do {
+            let values = try await context.run { try await loader(call.keys) }
+            result = .success(values)
+        } catch {
+            result = .failure(error)
         }
-        // A waiter is left over only if its key type produces different bytes on each call. Report such keys as absent.
-        let remaining = state.withLock { $0.batches.removeValue(forKey: batch)?.waiters ?? [:] }
-        for waiting in remaining.values {
-            waiting.waiter.resume(returning: Loaded(nil))
+
+        let waiters = state.withLock { $0.takeWaiters(for: call, in: batchID) }
+        for (_, waiter) in waiters.sorted(by: { $0.key < $1.key }) {
+            if let inputs {
+                waiter.context?.inputs?.merge(inputs)
+            }
+            let loaded: Result<Loaded<Value>?, any Error> = result.map { values in values[waiter.key] ?? Loaded(nil) }
+            waiter.continuation.resume(with: loaded)
         }
+    }
+
+    /// Returns the contexts of the loads that are waiting for a batch, in the order of their arrival.
+    private func callerContexts(of batchID: BatchID) -> [LoadContext] {
+        let waiters = state.withLock { $0.batches[batchID]?.waiters ?? [:] }
+        return waiters.keys.sorted().compactMap { waiters[$0]?.context }
     }
 }

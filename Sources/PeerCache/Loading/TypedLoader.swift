@@ -1,6 +1,9 @@
 internal import PeerCacheEngine
 
 extension ErasedLoader {
+    /// The number of characters of a key that appear in a message.
+    private static let keyDescriptionLengthMax = 64
+
     /// Wraps a typed loader. If `receivesOldValue` is true, `load` also receives the cached value.
     init<Key: CacheKey, Value: Sendable>(
         _ tagNames: TagNames,
@@ -10,9 +13,13 @@ extension ErasedLoader {
         _ load: @escaping @Sendable (Key, Value?) async throws -> Loaded<Value>?
     ) {
         self.init(receivesOldValue: receivesOldValue, returnsLoaded: returnsLoaded) { bytes, old in
-            guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return Result() }  // An invalid key has no value.
+            guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else {
+                // An invalid key has no value.
+                return Result()
+            }
             let previous = old.flatMap { PreviousValue($0, codec) }
-            return try await load(key, previous?.value).map { try Result($0, codec, tagNames, replacing: previous) }
+            guard let loaded = try await load(key, previous?.value) else { return nil }
+            return try Result(loaded, codec, tagNames, replacing: previous)
         }
         areEqual = { first, second in
             // A value that cannot be decoded is not stale, because reads treat it as a miss.
@@ -20,10 +27,10 @@ extension ErasedLoader {
             return ValueEquality.areEqual(first, second)
         }
         describeKey = { bytes in
-            guard Key.self != String.self, Key.self != [UInt8].self, let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else {
-                return nil
-            }
-            return String("\(key)".prefix(64).unicodeScalars.flatMap { $0.escaped(asASCII: true) })
+            guard Key.self != String.self, Key.self != [UInt8].self else { return nil }
+            guard let key = bytes.withUnsafeBytes({ Key(keyBytes: $0) }) else { return nil }
+            let text = "\(key)".prefix(Self.keyDescriptionLengthMax)
+            return String(text.unicodeScalars.flatMap { $0.escaped(asASCII: true) })
         }
     }
 }
@@ -42,7 +49,12 @@ struct PreviousValue<Value: Sendable> {
     /// Returns the old value's tags if `bytes` encodes the same value, and no tags otherwise. Decoding can reorder a set's elements, so the
     /// old value may not encode to its stored bytes again. `bytes` may therefore match either the stored bytes or a fresh encoding.
     func tags(of bytes: ByteBuffer, _ codec: ValueCodec<Value>) -> ValueTags {
-        !found.tags.isEmpty && (bytes == found.bytes || (try? codec.encode(value)) == bytes) ? found.tags : .empty
+        guard !found.tags.isEmpty else { return .empty }
+        if bytes == found.bytes {
+            return found.tags
+        }
+        let freshEncoding = try? codec.encode(value)
+        return bytes == freshEncoding ? found.tags : .empty
     }
 }
 
@@ -53,13 +65,15 @@ extension ErasedLoader.Result {
         _ tagNames: TagNames,
         replacing old: PreviousValue<Value>? = nil
     ) throws {
-        let value = try loaded.value.map { (bytes: try codec.encodeLoaded($0, cache: tagNames.cache), object: NearBox($0)) }
-        let tags =
-            if let tags = loaded.tags {
-                tagNames.tags(tags)
-            } else {
-                value.flatMap { old?.tags(of: $0.bytes, codec) } ?? .empty
-            }
+        let value = try loaded.value.map { value in
+            (bytes: try codec.encodeLoaded(value, cache: tagNames.cache), object: NearBox(value))
+        }
+        var tags = ValueTags.empty
+        if let names = loaded.tags {
+            tags = tagNames.tags(names)
+        } else if let value, let old {
+            tags = old.tags(of: value.bytes, codec)
+        }
         self.init(value: value, ttl: loaded.ttl, isStored: loaded.isStored, tags: tags)
     }
 }
