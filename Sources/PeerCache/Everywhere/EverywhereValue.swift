@@ -5,6 +5,7 @@ internal import PeerCacheEngine
 /// `@unchecked Sendable` is safe because `currentObject` is only assigned in `init` and points to an atomic, and all other properties are
 /// `Sendable` constants.
 final class EverywhereValue: @unchecked Sendable {  // See above for why this is safe.
+    /// A value in both its encoded and its decoded form.
     struct Content: Sendable {
         let bytes: ByteBuffer
         let object: any AnyObject & Sendable
@@ -29,9 +30,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         var fallbackAt: Int64?
 
         mutating func noteFailure(_ number: UInt64, _ error: any Error) {
-            if number >= failure?.number ?? 0 {
+            let lastFailedNumber = failure?.number ?? 0
+            if number >= lastFailedNumber {
                 failure = (number, error)
             }
+        }
+
+        /// Removes and returns the tasks of the loads that the state machine no longer waits for.
+        mutating func takeObsoleteTasks() -> [UInt64] {
+            let running = machine.running
+            let obsoleteNumbers = tasks.keys.filter { !running.contains($0) }
+            return obsoleteNumbers.compactMap { tasks.removeValue(forKey: $0) }
         }
     }
 
@@ -56,8 +65,11 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private let decode: @Sendable (ByteBuffer) throws -> Content
 
     private static let requestTimeout = RequestTimeout(.seconds(10))
+    /// How long this instance's first load may take before readers get a value that may lack some properties.
     private static let fallbackNanoseconds: Int64 = 3_000_000_000
+    /// How long a reload waits for the other instances to acknowledge the new value.
     private static let ackTimeoutNanoseconds: Int64 = 15_000_000_000
+    private static let year = Duration.seconds(365 * 86_400)
 
     init(
         name: String,
@@ -81,14 +93,19 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         self.failure = failure ?? Self.validationError(name, refreshEvery)
 
         currentObject = .allocate(capacity: 1)
-        currentObject.initialize(to: Atomic(UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(initially).toOpaque())))
-        state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: UInt64(max(0, refreshEvery.millisecondsRoundedUp)))))
+        currentObject.initialize(to: Atomic(Self.retainedPointer(to: initially)))
+        let refreshMilliseconds = UInt64(max(0, refreshEvery.millisecondsRoundedUp))
+        state = Lock(State(machine: EverywhereMachine(name: name, refreshMilliseconds: refreshMilliseconds)))
     }
 
     // No read can be in progress, because readers keep this object alive.
     deinit {
         Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).release()
         currentObject.deallocate()
+    }
+
+    private static func retainedPointer(to object: AnyObject) -> UnsafeRawPointer {
+        UnsafeRawPointer(Unmanaged.passRetained(object).toOpaque())
     }
 
     private static func validationError(_ name: String, _ refreshEvery: Duration) -> PeerCacheError? {
@@ -98,7 +115,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 "an everywhere value's name has \(name.utf8.count) bytes; use 1...\(WireLimits.cacheNameBytesMax)"
             )
         }
-        guard refreshEvery >= .milliseconds(100), refreshEvery <= .seconds(365 * 86_400) else {
+        guard refreshEvery >= .milliseconds(100), refreshEvery <= year else {
             return PeerCacheError(.invalidConfiguration, "value \"\(name)\": refreshEvery is \(refreshEvery); use 100 ms...365 days")
         }
         return nil
@@ -116,7 +133,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Returns the current object, retained. This is the slow path for a reader that cannot pin the object (see ``EverywhereReader``).
     func retainCurrentObject() -> UnsafeRawPointer {
         state.withLock { _ in
-            UnsafeRawPointer(Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring)).retain().toOpaque())
+            let object = Unmanaged<AnyObject>.fromOpaque(currentObject.pointee.load(ordering: .acquiring))
+            return UnsafeRawPointer(object.retain().toOpaque())
         }
     }
 
@@ -139,37 +157,35 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Advances the state machine and performs its effects. Called ten times per second and after every change.
     func step() {
         fallBackIfLocalLoadHangs()
-        var obsoleteTasks: [UInt64] = []
-        let effects: [EverywhereMachine.Effect] = state.withLock { state in
-            defer {
-                let running = state.machine.running
-                obsoleteTasks = state.tasks.keys.filter { !running.contains($0) }.compactMap { state.tasks.removeValue(forKey: $0) }
-            }
-            guard cluster.lifecycle.isRunning || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
-            Self.updateMembership(cluster.routing, &state.machine)
-            let effects = state.machine.step(now: cluster.clock.now())
-            for case .timeOut(let number) in effects {
-                state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within 60 s."))
-            }
-            return effects
+        let (effects, obsoleteTasks) = state.withLock { state in
+            let effects = advanceMachine(in: &state)
+            return (effects, state.takeObsoleteTasks())
         }
         changes.notify()
+
         for task in obsoleteTasks {
             loaders.cancel(task)
         }
         for effect in effects {
             switch effect {
             case .compare(let other):
-                let task = cluster.tasks.start { self.handleResponse(from: other, await self.compare(with: other)) }
-                if task == nil {
-                    state.withLock { $0.machine.answered(by: other, .none, now: cluster.clock.now()) }
-                }
+                startComparison(with: other)
             case .load(let number):
-                load(number)
+                startLoad(number)
             case .timeOut:
                 fallBackAndWarn()
             }
         }
+    }
+
+    private func advanceMachine(in state: inout State) -> [EverywhereMachine.Effect] {
+        guard cluster.lifecycle.isRunning || state.machine.hasWaitingReloads || state.urgentWaiters > 0 else { return [] }
+        Self.updateMembership(cluster.routing, &state.machine)
+        let effects = state.machine.step(now: cluster.clock.now())
+        for case .timeOut(let number) in effects {
+            state.noteFailure(number, PeerCacheError(.loadTimedOut, "The loader of \"\(name)\" did not finish within 60 s."))
+        }
+        return effects
     }
 
     /// If this instance's first load hangs, falls back to a value that another version of the application has loaded. That value may lack
@@ -196,12 +212,22 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         }
     }
 
-    private func handleResponse(from other: PeerID, _ response: EverywhereMachine.Response) {
-        state.withLock { $0.machine.answered(by: other, response, now: cluster.clock.now()) }
-        step()
+    private func startComparison(with other: PeerID) {
+        let task = cluster.tasks.start {
+            let response = await self.compare(with: other)
+            self.record(response, from: other)
+            self.step()
+        }
+        if task == nil {
+            record(.none, from: other)
+        }
     }
 
-    private func load(_ number: UInt64) {
+    private func record(_ response: EverywhereMachine.Response, from other: PeerID) {
+        state.withLock { $0.machine.answered(by: other, response, now: cluster.clock.now()) }
+    }
+
+    private func startLoad(_ number: UInt64) {
         // Start the task under the lock, so that it cannot finish before it is registered.
         let isStarted = state.withLock { state in
             state.tasks[number] = loaders.start { [self] in
@@ -211,7 +237,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
                 let localStamp = self.state.withLock { $0.machine.latestStamp }
                 let stamp = cluster.makeStamp(above: localStamp)
                 do {
-                    self.handleLoadResult(number, try await LoadContext().run { try await self.load() }, stamp)
+                    let content = try await LoadContext().run { try await self.load() }
+                    self.handleLoadResult(number, content, stamp)
                 } catch {
                     self.handleLoadError(number, error)
                 }
@@ -232,8 +259,11 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             guard outcome != .obsolete else {
                 return (false, nil)
             }
-            defer { state.hasFailed = false }
-            return (state.hasFailed, outcome == .local ? publish(content.object) : adopt(content, stamp, schema: content.schema, &state))
+            let hadFailed = exchange(&state.hasFailed, with: false)
+            if outcome == .local {
+                return (hadFailed, publish(content.object))
+            }
+            return (hadFailed, adopt(content, stamp, schema: content.schema, &state))
         }
         retire(old)
         if hadFailed {
@@ -245,7 +275,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     private func handleLoadError(_ number: UInt64, _ error: any Error) {
         let isCurrentFailure = state.withLock { state in
             state.tasks[number] = nil
-            guard state.machine.loaded(number, under: nil, now: cluster.clock.now()) == .failed else { return false }
+            let outcome = state.machine.loaded(number, under: nil, now: cluster.clock.now())
+            guard outcome == .failed else { return false }
             state.noteFailure(number, error)
             return true
         }
@@ -258,10 +289,15 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Handles a failed load. If readers still see the initial value, falls back to a value from another version of the application. Logs a
     /// warning, unless the previous load also failed.
     private func fallBackAndWarn() {
-        retire(state.withLock { state in state.machine.fallBackToIncomplete() ? state.latest.map { publish($0.object) } : nil })
+        let old: UnsafeRawPointer? = state.withLock { state in
+            guard state.machine.fallBackToIncomplete(), let latest = state.latest else { return nil }
+            return publish(latest.object)
+        }
+        retire(old)
+
         let error: (any Error)? = state.withLock { state in
-            defer { state.hasFailed = true }
-            return state.hasFailed ? nil : state.failure?.error
+            let hadFailed = exchange(&state.hasFailed, with: true)
+            return hadFailed ? nil : state.failure?.error
         }
         guard let error else { return }
         cluster.logger.warning(
@@ -282,10 +318,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
 
     /// Replaces the object that readers see. Call this with the lock held. After unlocking, pass the result to ``retire(_:)``.
     private func publish(_ object: any AnyObject & Sendable) -> UnsafeRawPointer {
-        currentObject.pointee.exchange(
-            UnsafeRawPointer(Unmanaged<AnyObject>.passRetained(object).toOpaque()),
-            ordering: .acquiringAndReleasing
-        )
+        currentObject.pointee.exchange(Self.retainedPointer(to: object), ordering: .acquiringAndReleasing)
     }
 
     private func retire(_ old: UnsafeRawPointer?) {
@@ -304,23 +337,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         case .everywhere(_, localStamp, _):
             return .has(localStamp)
         case .everywhere(let bytes, let stamp, let schema):
-            guard cluster.clock.accepts(stamp) else { return .none }
-            let content: Content
-            do {
-                content = try decode(bytes)
-            } catch {
-                recordDecodeFailure(error)
-                return .incompatible
-            }
-            // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
-            retire(state.withLock { adopt(content, stamp, schema: schema, &$0) })
-            if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
-                cluster.logger.notice(
-                    "Received an everywhere value whose type may have other properties; loading it locally",
-                    metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
-                )
-            }
-            return .noNewerValue
+            return receive(bytes, stamp: stamp, schema: schema, from: other)
         case .notOwner:
             return .membersDiffer
         case .rejected(.abstained):
@@ -329,15 +346,44 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             return .notRegistered
         case .rejected(.incompatible):
             return reportIncompatible(with: other)
-        case .unanswered(.overloaded) where !hasWarnedOfOverload.exchange(true, ordering: .relaxed):
-            cluster.logger.warning(
-                "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
-            )
+        case .unanswered(.overloaded):
+            warnOnceOfOverload(with: other)
             return .none
         default:
             return .none
         }
+    }
+
+    /// Decodes a value that another instance has sent, and adopts it if it is newer.
+    private func receive(_ bytes: ByteBuffer, stamp: Stamp, schema: UInt64, from other: PeerID) -> EverywhereMachine.Response {
+        guard cluster.clock.accepts(stamp) else { return .none }
+        let content: Content
+        do {
+            content = try decode(bytes)
+        } catch {
+            recordDecodeFailure(error)
+            return .incompatible
+        }
+
+        // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
+        let old = state.withLock { adopt(content, stamp, schema: schema, &$0) }
+        retire(old)
+        if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
+            cluster.logger.notice(
+                "Received an everywhere value whose type may have other properties; loading it locally",
+                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
+            )
+        }
+        return .noNewerValue
+    }
+
+    private func warnOnceOfOverload(with other: PeerID) {
+        let hasWarned = hasWarnedOfOverload.exchange(true, ordering: .relaxed)
+        guard !hasWarned else { return }
+        cluster.logger.warning(
+            "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
+            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
+        )
     }
 
     var decodeFailureCount: UInt64 { decodeFailures.load(ordering: .relaxed) }
@@ -361,17 +407,20 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Handles a stamp from another instance, and fetches that instance's value if it is newer. Runs on the connection's event loop.
     func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
         guard type == self.typeFingerprint, failure == nil else {
-            return reply.reject(.incompatible)
+            reply.reject(.incompatible)
+            return
         }
         guard cluster.clock.accepts(stamp) else {
-            return reply.reject(.clockSkew)
+            reply.reject(.clockSkew)
+            return
         }
         if replyToComparison(stamp, digest, reply) {
             return
         }
         callers.start(reply) {
             if await self.compare(with: reply.connection.peer) == .incompatible {
-                return reply.reject(.incompatible)
+                reply.reject(.incompatible)
+                return
             }
             if !self.replyToComparison(stamp, digest, reply) {
                 reply.reject(.timedOut)
@@ -386,11 +435,13 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let (result, bytes, schema, localStamp) = state.withLock { state in
             Self.updateMembership(cluster.routing, &state.machine)
             let localStamp = state.machine.latestStamp
-            // This instance cannot fetch from an observer, which accepts no requests. If an observer's value is newer, treat it as equal.
-            let result: EverywhereMachine.ComparisonResult =
-                reply.connection.role == .observer
-                ? localStamp > stamp ? .newer : .same(isAcknowledged: true)
-                : state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
+            let result: EverywhereMachine.ComparisonResult
+            if reply.connection.role == .observer {
+                // This instance cannot fetch from an observer, which accepts no requests, so a newer value there counts as equal.
+                result = localStamp > stamp ? .newer : .same(isAcknowledged: true)
+            } else {
+                result = state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
+            }
             return (result, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, localStamp)
         }
         switch result {
@@ -416,14 +467,17 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             return
         }
         func deadline(after duration: Duration) -> Int64 {
-            ClusterClock.monotonicNanoseconds + min(max(.zero, duration), .seconds(365 * 86_400)).nanosecondsSaturating
+            let clamped = min(max(.zero, duration), Self.year)
+            return ClusterClock.monotonicNanoseconds + clamped.nanosecondsSaturating
         }
         func isFinished() -> Bool {
             stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped
         }
         let loadDeadline = deadline(after: timeout)
         // Give the peer time to find its cluster first. It can then fetch the value instead of querying the data source.
-        if await !changes.wait(until: min(loadDeadline, deadline(after: cluster.requestTimeout)), for: isFinished) {
+        let joinDeadline = min(loadDeadline, deadline(after: cluster.requestTimeout))
+        let isFinishedEarly = await changes.wait(until: joinDeadline, for: isFinished)
+        if !isFinishedEarly {
             try Task.checkCancellation()
             if case .idle = cluster.lifecycle.currentPhase {
                 throw PeerCacheError(.notRunning, "The peer is not running. Call `start()` or `run()`, or add it to a ServiceGroup.")
@@ -459,7 +513,8 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be
         // ahead. In that case, load once more. The second result gets a higher stamp than that instance's value.
         var confirmationTime = Self.ackTimeoutNanoseconds
-        if try await loadClusterWide(within: &confirmationTime) {
+        let isSuperseded = try await loadClusterWide(within: &confirmationTime)
+        if isSuperseded {
             _ = try await loadClusterWide(within: &confirmationTime)
         }
         guard !state.withLock({ $0.machine.hasIncompatible }) else {
@@ -477,13 +532,22 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let number = state.withLock { $0.machine.reload() }
         defer { state.withLock { $0.machine.endReload() } }
         step()
-        func isStopped() -> Bool {
-            cluster.tasks.isStopped
+        try await waitForLoad(number)
+        try await waitForAcknowledgements(of: number, within: &confirmationTime)
+        return state.withLock { $0.machine.isSuperseded }
+    }
+
+    /// Waits until a load has finished, and throws if it has failed.
+    private func waitForLoad(_ number: UInt64) async throws {
+        await changes.wait {
+            if cluster.tasks.isStopped {
+                return true
+            }
+            return state.withLock { $0.machine.hasSucceeded(number) != nil }
         }
-        await changes.wait { isStopped() || state.withLock { $0.machine.hasSucceeded(number) } != nil }
         try Task.checkCancellation()
         let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
-        guard let succeeded, !isStopped() else {
+        guard let succeeded, !cluster.tasks.isStopped else {
             throw PeerCacheError(.shuttingDown, "The peer has stopped.")
         }
         guard succeeded else {
@@ -493,19 +557,27 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
             }
             throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")
         }
+    }
+
+    /// Waits until every instance has the result of a load or a newer value. Subtracts the wait from `confirmationTime`.
+    private func waitForAcknowledgements(of number: UInt64, within confirmationTime: inout Int64) async throws {
         let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
-        defer { confirmationTime = deadline - ClusterClock.monotonicNanoseconds }
-        // Also wait until this peer has joined its cluster. Until then, it does not know which instances need the value.
         let isEverywhere = await changes.wait(until: deadline) {
-            isStopped() || cluster.lifecycle.isRunning && state.withLock { $0.machine.isEverywhere(number) }
+            if cluster.tasks.isStopped {
+                return true
+            }
+            // Until this peer has joined its cluster, it does not know which instances need the value.
+            guard cluster.lifecycle.isRunning else { return false }
+            return state.withLock { $0.machine.isEverywhere(number) }
         }
+        confirmationTime = deadline - ClusterClock.monotonicNanoseconds
+
         try Task.checkCancellation()
-        guard isEverywhere, !isStopped() else {
+        guard isEverywhere, !cluster.tasks.isStopped else {
             throw PeerCacheError(
                 .indeterminate,
                 "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable."
             )
         }
-        return state.withLock { $0.machine.isSuperseded }
     }
 }

@@ -44,7 +44,8 @@ struct ValueSchema {
             isExhausted = value is any RawRepresentable
         case .class:
             let object = value as AnyObject
-            guard objects.updateValue(object, forKey: ObjectIdentifier(object)) == nil else { return false }
+            let isFirstVisit = objects.updateValue(object, forKey: ObjectIdentifier(object)) == nil
+            guard isFirstVisit else { return false }
             for level in sequence(first: mirror, next: \.superclassMirror) {
                 _ = visitProperties(of: level, depth: depth)
             }
@@ -59,7 +60,8 @@ struct ValueSchema {
     }
 
     private mutating func visitProperties(of mirror: Mirror, depth: Int) -> Bool {
-        if recordedTypes.insert(ObjectIdentifier(mirror.subjectType)).inserted {
+        let isNewType = recordedTypes.insert(ObjectIdentifier(mirror.subjectType)).inserted
+        if isNewType {
             // Skip Foundation's types, because their internal properties are not encoded and differ between toolchains.
             let module = String(reflecting: mirror.subjectType).prefix { $0 != "." }
             if module == "Foundation" || module == "FoundationEssentials" {
@@ -71,6 +73,12 @@ struct ValueSchema {
                 properties.formUnion(labels.map { publicHash("\(mirror.subjectType).\($0)") })
             }
         }
-        return mirror.children.reduce(true) { visit($1.value, depth: depth + 1) && $0 }
+
+        var isExhausted = true
+        for child in mirror.children {
+            let isChildExhausted = visit(child.value, depth: depth + 1)
+            isExhausted = isExhausted && isChildExhausted
+        }
+        return isExhausted
     }
 }

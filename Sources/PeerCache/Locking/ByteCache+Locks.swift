@@ -53,20 +53,27 @@ extension ByteCache {
         guard cache.votes != nil else {
             return try await write()
         }
-        func attempt() async throws -> LockedKeys? {
-            let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
-            return try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline)
-        }
-        // Make up to three short attempts. Together they last long enough for a stalled peer's lock to expire. One long attempt would give
-        // our own lock a late deadline. If this peer then stalled, that lock would block other callers for a long time.
-        var locked: LockedKeys?
-        for attemptsLeft in (0..<3).reversed() where locked == nil {
-            do {
-                locked = try await attempt()
-            } catch let error as PeerCacheError where error.code == .overloaded && attemptsLeft > 0 {}
-        }
+        let locked = try await lockAgainstTransactions(keys)
         defer { locked?.release() }
         return try await write()
+    }
+
+    /// Three short attempts together last long enough for a stalled peer's lock to expire. One long attempt would give our own lock a late
+    /// deadline. If this peer then stalled, that lock would block other callers for a long time.
+    private static let lockAttemptsMax = 3
+
+    private func lockAgainstTransactions(_ keys: [[UInt8]]) async throws -> LockedKeys? {
+        for attempt in 1...Self.lockAttemptsMax {
+            let deadline = ClusterClock.monotonicNanoseconds + KeyLock.graceNanoseconds
+            do {
+                if let locked = try await lock(Array(Set(keys)), .read, valueBytesMax: nil, until: deadline) {
+                    return locked
+                }
+            } catch let error as PeerCacheError where error.code == .overloaded && attempt < Self.lockAttemptsMax {
+                continue
+            }
+        }
+        return nil
     }
 
     /// Runs the reads of one command under a shared deadline. If the cache has a loader, there is no deadline.
@@ -92,12 +99,14 @@ extension ByteCache {
     /// always false for a strict cache, because no single peer sees all writes of a key.
     package func areUnchanged(_ keys: [[UInt8]], since stamp: Stamp) async -> Bool {
         let untyped = cache
-        guard untyped.votes == nil, await validate(keys.map(untyped.descriptor.key), since: stamp, untyped) else { return false }
+        guard untyped.votes == nil else { return false }
+        let hashedKeys = keys.map(untyped.descriptor.key)
+        guard await validate(hashedKeys, since: stamp, in: untyped) else { return false }
         // Also check that the placement is unchanged. `validate` skips an owner that has just left, but a replica may have served its keys.
         return !untyped.owner.writes.gate.hasChanged(since: stamp)
     }
 
-    private func validate(_ keys: [HashedKey], since stamp: Stamp, _ untyped: UntypedCache) async -> Bool {
+    private func validate(_ keys: [HashedKey], since stamp: Stamp, in untyped: UntypedCache) async -> Bool {
         let routing = untyped.cluster.routing
         guard let groups = KeyBatch.groupedByOwner(keys, routing) else { return true }
         return await withTaskGroup(of: Bool.self) { group in
@@ -108,21 +117,25 @@ extension ByteCache {
                     continue
                 }
                 for batch in KeyBatch.all(of: keys) {
-                    group.addTask {
-                        // Wait for a full request timeout, even past the command's deadline. An owner that times out is skipped, and a
-                        // shorter timeout could skip a healthy owner.
-                        let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
-                        let message = untyped.descriptor.message(.validate(since: stamp), body: batch.encoded)
-                        switch await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
-                        case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
-                            return false
-                        default:
-                            return true
-                        }
-                    }
+                    group.addTask { await Self.validate(batch, at: owner, since: stamp, in: untyped) }
                 }
             }
             return await group.reduce(isUnchanged) { $0 && $1 }
+        }
+    }
+
+    /// Asks another peer whether its keys are unchanged.
+    private static func validate(_ batch: KeyBatch, at owner: PeerID, since stamp: Stamp, in untyped: UntypedCache) async -> Bool {
+        // Wait for a full request timeout, even past the command's deadline. An owner that times out is skipped, and a shorter timeout
+        // could skip a healthy owner.
+        let timeout = RequestTimeout(.nanoseconds(untyped.cluster.callTimeout))
+        let message = untyped.descriptor.message(.validate(since: stamp), body: batch.encoded)
+        let response = await untyped.cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true)
+        switch response {
+        case .rejected(.conflict), .notOwner, .unanswered(.overloaded), .unanswered(.closed):
+            return false
+        default:
+            return true
         }
     }
 

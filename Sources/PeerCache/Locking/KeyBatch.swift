@@ -2,7 +2,8 @@ internal import PeerCacheEngine
 
 /// The keys of one `lock`, `unlock` or `validate` request.
 struct KeyBatch: Sendable {
-    private static let bytesMax = 128 << 10
+    /// No key is added once the encoded keys reach this size, so that the request fits in one frame.
+    private static let bytesMax = 128 * 1024
 
     private(set) var keys: [HashedKey] = []
     private(set) var encoded: [UInt8] = []

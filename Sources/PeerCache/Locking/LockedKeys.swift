@@ -42,22 +42,27 @@ package struct LockedKeys: Sendable {
     /// valid for a grace period after that deadline. The writes must start in its first half, so that they have time to finish.
     package static let commitNanosecondsMax = KeyLock.graceNanoseconds / 2
 
+    private static let retryDelay = Duration.milliseconds(10)
+
     package private(set) var entries: [[UInt8]: Entry] = [:]
     private let cache: UntypedCache
     private let lock: KeyLock
     /// The keys that we have asked each peer to lock. If a request got no reply, its keys are still listed, because they may be locked.
     private var requestedKeys: [PeerID: Set<[UInt8]>] = [:]
-    /// The monotonic time and the cluster's time, both taken just before the first lock request.
-    private let start: (nanoseconds: Int64, stamp: Stamp)
+    /// The monotonic time just before the first lock request.
+    private let startNanoseconds: Int64
+    /// The cluster's time just before the first lock request.
+    private let startStamp: Stamp
     private var cluster: Cluster { cache.cluster }
 
     /// Whether a lock may have expired early. An owner expires locks early if it has to move keys to another peer (see ``PlacementGate``).
     /// If this is true, the values may be inconsistent and the caller must discard them.
     package var mayHaveExpiredEarly: Bool {
-        guard lock.token != 0, cache.votes == nil else { return false }
+        guard lock.locksKeys, cache.votes == nil else { return false }
         let gate = cache.owner.writes.gate
         let timeout = gate.timeouts.withLock { $0.idle }
-        return ClusterClock.monotonicNanoseconds - start.nanoseconds >= timeout && gate.hasChanged(since: start.stamp)
+        let elapsed = ClusterClock.monotonicNanoseconds - startNanoseconds
+        return elapsed >= timeout && gate.hasChanged(since: startStamp)
     }
 
     // MARK: Locking
@@ -69,7 +74,7 @@ package struct LockedKeys: Sendable {
             do {
                 return try await body()
             } catch is Refused {
-                try await ClusterClock.sleep(for: .milliseconds(10))
+                try await ClusterClock.sleep(for: retryDelay)
             }
         }
     }
@@ -77,8 +82,11 @@ package struct LockedKeys: Sendable {
     /// Locks and reads the keys. Returns nil, with no key locked, if an owner does not support locks.
     init?(_ keys: [HashedKey], of cache: UntypedCache, _ mode: Mode, valueBytesMax: Int?, deadline: Int64) async throws {
         self.cache = cache
-        start = (ClusterClock.monotonicNanoseconds, cache.cluster.now)
-        lock = KeyLock(token: mode == .unlocked ? 0 : KeyLock.makeToken(), isReadOnly: mode != .write, deadline: deadline)
+        startNanoseconds = ClusterClock.monotonicNanoseconds
+        startStamp = cache.cluster.now
+        let token = mode == .unlocked ? KeyLock.noToken : KeyLock.makeToken()
+        lock = KeyLock(token: token, isReadOnly: mode != .write, deadline: deadline)
+
         var isComplete = true
         do {
             if let voters = VoterLocks(cache) {
@@ -102,6 +110,7 @@ package struct LockedKeys: Sendable {
         }
     }
 
+    /// The result of one lock request to an owner.
     private enum Attempt {
         /// At least one key was locked.
         case locked(LockReply)
@@ -109,6 +118,7 @@ package struct LockedKeys: Sendable {
         case unsupported
     }
 
+    /// Locks and reads the keys at their owners. Returns false if an owner does not support locks.
     private mutating func acquire(_ keys: [HashedKey], valueBytesMax: Int?) async throws -> Bool {
         var bytes = 0
         let routing = cluster.routing
@@ -122,7 +132,7 @@ package struct LockedKeys: Sendable {
                 guard ClusterClock.monotonicNanoseconds < lock.deadline else { throw timeoutError }
                 let batch = KeyBatch(prefixOf: rest)
                 let fences = batch.keys.map(cache.fences.invalidationFence)
-                if lock.token != 0 {
+                if lock.locksKeys {
                     requestedKeys[owner, default: []].formUnion(batch.keys.map(\.bytes))
                 }
                 switch try await request(batch, from: owner, routing, withValues: valueBytesMax != nil) {
@@ -131,22 +141,8 @@ package struct LockedKeys: Sendable {
                 case .retry:
                     throw Refused()
                 case .locked(let reply):
-                    let now = cluster.now
-                    for (index, versioned) in reply.values.enumerated() {
-                        let key = batch.keys[index]
-                        var found = versioned.found
-                        if let value = found, cache.fences.isInvalidated(value, of: key, by: fences[index]) {
-                            found = nil
-                        }
-                        entries[key.bytes] = Entry(
-                            cached: found.map(ByteCache.Entry.init),
-                            version: versioned.latestKnownStamp,
-                            readAt: now,
-                            valueBytesMax: reply.valueBytesMax,
-                            owner: owner
-                        )
-                        bytes += versioned.found?.bytes.readableBytes ?? 0
-                    }
+                    addEntries(from: reply, for: batch, fences: fences, owner: owner)
+                    bytes += reply.values.reduce(0) { $0 + ($1.found?.bytes.readableBytes ?? 0) }
                     if let valueBytesMax, bytes > valueBytesMax {
                         throw TooLarge()
                     }
@@ -155,6 +151,25 @@ package struct LockedKeys: Sendable {
             }
         }
         return true
+    }
+
+    /// Records the keys that an owner has locked. A value that this peer has invalidated counts as missing.
+    private mutating func addEntries(from reply: LockReply, for batch: KeyBatch, fences: [InvalidationFence], owner: PeerID) {
+        let now = cluster.now
+        for (index, versioned) in reply.values.enumerated() {
+            let key = batch.keys[index]
+            var found = versioned.found
+            if let value = found, cache.fences.isInvalidated(value, of: key, by: fences[index]) {
+                found = nil
+            }
+            entries[key.bytes] = Entry(
+                cached: found.map(ByteCache.Entry.init),
+                version: versioned.latestKnownStamp,
+                readAt: now,
+                valueBytesMax: reply.valueBytesMax,
+                owner: owner
+            )
+        }
     }
 
     private mutating func acquire(_ keys: [HashedKey], at voters: VoterLocks) async throws {
@@ -194,12 +209,17 @@ package struct LockedKeys: Sendable {
     }
 
     private func request(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
-        if owner == routing.me {
-            let values = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.token == 0 ? nil : lock) {
-                withValues ? $0.readableBytes : 0
-            }
-            return values.isEmpty ? .retry : .locked(LockReply(valueBytesMax: cluster.valueBytesMax, values: values))
+        guard owner == routing.me else {
+            return try await requestRemotely(batch, from: owner, routing, withValues: withValues)
         }
+        let values = await OwnerLocks(cache: cache).lock(batch.keys, with: lock.locksKeys ? lock : nil) { value in
+            withValues ? value.readableBytes : 0
+        }
+        guard !values.isEmpty else { return .retry }
+        return .locked(LockReply(valueBytesMax: cluster.valueBytesMax, values: values))
+    }
+
+    private func requestRemotely(_ batch: KeyBatch, from owner: PeerID, _ routing: Routing, withValues: Bool) async throws -> Attempt {
         let wait = max(0, lock.deadline - ClusterClock.monotonicNanoseconds)
         var timeout = RequestTimeout(.nanoseconds(wait + KeyLock.replyNanoseconds))
         timeout.silenceDeadline = lock.deadline
@@ -209,15 +229,14 @@ package struct LockedKeys: Sendable {
             isReadOnly: lock.isReadOnly,
             wantsValues: withValues
         )
-        let body: ByteBuffer
-        switch await cluster.call(
-            owner,
-            cache.descriptor.message(request, body: batch.encoded),
-            timeout: timeout,
-            failsIfUnresponsive: true
-        ) {
-        case .body(let bytes):
-            body = bytes
+        let message = cache.descriptor.message(request, body: batch.encoded)
+
+        switch await cluster.call(owner, message, timeout: timeout, failsIfUnresponsive: true) {
+        case .body(let body):
+            guard let reply = LockReply(decoding: body), (1...batch.keys.count).contains(reply.values.count) else {
+                throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
+            }
+            return await fetchOmittedValues(of: reply, for: batch, from: owner)
         case .rejected(.unsupported):
             return .unsupported
         case .rejected(.shuttingDown), .unanswered:
@@ -228,16 +247,14 @@ package struct LockedKeys: Sendable {
         case let response:
             throw cache.descriptor.error(of: response, from: owner)
         }
-        guard var reply = LockReply(decoding: body), 1...batch.keys.count ~= reply.values.count else {
-            throw PeerCacheError(.peerUnreachable, "peer \(owner) sent a malformed reply to a lock request")
-        }
+    }
+
+    /// Completes a reply with the values that were too large for it.
+    private func fetchOmittedValues(of reply: LockReply, for batch: KeyBatch, from owner: PeerID) async -> Attempt {
+        var reply = reply
         for index in reply.omitted {
-            switch await cache.cluster.fetch(
-                batch.keys[index],
-                of: cache.descriptor,
-                from: owner,
-                timeout: RequestTimeout(cluster.makeDeadline(at: lock.deadline))
-            ) {
+            let timeout = RequestTimeout(cluster.makeDeadline(at: lock.deadline))
+            switch await cluster.fetch(batch.keys[index], of: cache.descriptor, from: owner, timeout: timeout) {
             case .found(let found):
                 reply.values[index] = VersionedValue(found: found, latestKnownStamp: found.stamp)
             case .absent(let stamp):
@@ -339,13 +356,13 @@ package struct LockedKeys: Sendable {
             // The old value has expired. If the new value inherits that expiry, it has expired too, so skip the write.
             return (preserved.isEmpty ? .write(content) : .keep, true)
         }
-        if try await Deadline.limit(
-            to: writeDeadline,
-            { try await PeerCacheError.converting { try await cache.client.change(bytes, decide) } }
-        ) {
-            return
+
+        let isWritten = try await Deadline.limit(to: writeDeadline) {
+            try await PeerCacheError.converting { try await cache.client.change(bytes, decide) }
         }
-        throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
+        guard isWritten else {
+            throw PeerCacheError(.indeterminate, "cache \"\(cache.name)\": the lock of a key was lost, and the key has changed since")
+        }
     }
 
     private func writeByQuorum(_ content: Content, to key: HashedKey) async throws {
@@ -382,23 +399,17 @@ package struct LockedKeys: Sendable {
         let deadline = cluster.makeDeadline(at: writeDeadline)
         if owner == cluster.me {
             await cache.owner.waitForRenewal(key, lockedBy: lock.token, until: deadline.nanoseconds)
-            guard let merged = key.withView({ cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: version) }) else {
-                return false
-            }
+            let merged = key.withView { cache.owner.inheritAttributes(content, preserving: preserved, of: $0, seen: version) }
+            guard let merged else { return false }
             let versioned = VersionedValue(found: nil, latestKnownStamp: version, updateLock: lock.token)
-            let status = try await cache.owner.write(
-                KeyOwner.Write(content: merged, versionedValue: versioned),
-                to: key,
-                deadline: deadline
-            ).status
+            let write = KeyOwner.Write(content: merged, versionedValue: versioned)
+            let status = try await cache.owner.write(write, to: key, deadline: deadline).status
             return status == .ok || status == .superseded
         }
+
         let request = Request.compareAndSet(start: cluster.now, expected: version, updateLock: lock.token, preserving: preserved)
-        switch await cluster.call(
-            owner,
-            cache.descriptor.message(request, key: key.bytes, content: content),
-            timeout: RequestTimeout(deadline)
-        ) {
+        let message = cache.descriptor.message(request, key: key.bytes, content: content)
+        switch await cluster.call(owner, message, timeout: RequestTimeout(deadline)) {
         case .written(let stamp, _):
             cache.primaryBackup.acknowledged(key, stamp, by: owner)
         case .superseded(let stamp):

@@ -13,22 +13,20 @@ struct OwnerLocks {
     ///   - byteCount: Returns the number of bytes that a value adds to the result.
     /// - Returns: The states of the keys that were read. The result is empty unless this peer serves all of `keys`.
     func lock(_ keys: [HashedKey], with lock: KeyLock?, byteCount: (ByteBuffer) -> Int) async -> [VersionedValue] {
-        var values: [VersionedValue] = []
-        var bytes = 0
         // Call `admitRequest` for every key, even after it has refused one. If the key's slot has not arrived yet, the call moves the slot
         // up in the transfer queue. All missing slots then arrive together, so the caller need not retry once per slot.
         let routing = cluster.routing
-        guard keys.count(where: { cache.owner.replicator.admitRequest(for: $0.hash, routing) }) == keys.count else { return [] }
+        let admittedCount = keys.count { cache.owner.replicator.admitRequest(for: $0.hash, routing) }
+        guard admittedCount == keys.count else { return [] }
+
+        var values: [VersionedValue] = []
+        var bytes = 0
         for key in keys {
             guard bytes < LockReply.bytesTarget else { break }
             if let lock {
-                guard await cache.owner.updateQueue.acquire(key.bytes, lock) else { break }
-                guard !cache.owner.writes.gate.isClosed, lock.isReadOnly || cache.owner.replicator.lease.allowsWrites else {
-                    cache.owner.updateQueue.release(key.bytes, lock.token)
-                    break
-                }
+                guard await acquire(key, with: lock) else { break }
             }
-            guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? 0) else { break }
+            guard var versioned = await cache.owner.readForUpdate(at: key, updateLock: lock?.token ?? KeyLock.noToken) else { break }
             if let value = versioned.found?.bytes {
                 let count = byteCount(value)
                 if count == 0 {
@@ -41,10 +39,22 @@ struct OwnerLocks {
         return values
     }
 
+    /// Locks one key. Returns false if that times out, if a placement change is pending, or if this peer may not write the key.
+    private func acquire(_ key: HashedKey, with lock: KeyLock) async -> Bool {
+        let owner = cache.owner
+        guard await owner.updateQueue.acquire(key.bytes, lock) else { return false }
+        guard !owner.writes.gate.isClosed, lock.isReadOnly || owner.replicator.lease.allowsWrites else {
+            owner.updateQueue.release(key.bytes, lock.token)
+            return false
+        }
+        return true
+    }
+
     /// Whether this peer serves the key, no transaction is about to write it, and it has not been written since `stamp`.
     func isUnchanged(_ key: HashedKey, since stamp: Stamp) -> Bool {
+        guard cache.owner.replicator.isServing(key.hash) else { return false }
         // Check the lock before the stamp. Otherwise we could miss a transaction that writes and unlocks the key between the checks.
-        cache.owner.replicator.isServing(key.hash) && !cache.owner.updateQueue.blocksRead(of: key.bytes)
-            && cache.entries.knownStamp(key) <= stamp
+        guard !cache.owner.updateQueue.blocksRead(of: key.bytes) else { return false }
+        return cache.entries.knownStamp(key) <= stamp
     }
 }

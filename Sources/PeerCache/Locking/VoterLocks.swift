@@ -52,12 +52,9 @@ struct VoterLocks: Sendable {
                 isReadOnly: lock.isReadOnly,
                 quorumSizes: quorumSizes
             )
-            switch await cluster.call(
-                voter,
-                cache.descriptor.message(request, body: batch.encoded),
-                timeout: timeout,
-                failsIfUnresponsive: true
-            ) {
+            let message = cache.descriptor.message(request, body: batch.encoded)
+            let response = await cluster.call(voter, message, timeout: timeout, failsIfUnresponsive: true)
+            switch response {
             case .body:
                 continue
             case .timedOut:
@@ -82,12 +79,16 @@ struct VoterLocks: Sendable {
         let routing = cluster.routing
         var pendingResponses: [[UInt8]: Int] = [:]
         for key in keys {
-            pendingResponses[key.bytes] = max(voters(of: key, routing).count / 2 + 1, quorumSizes.readFrom)
+            let majority = voters(of: key, routing).count / 2 + 1
+            pendingResponses[key.bytes] = max(majority, quorumSizes.readFrom)
         }
         await withTaskGroup(of: [HashedKey].self) { group in
             for (voter, keys) in groupedByVoter(keys, routing) {
                 for batch in KeyBatch.all(of: keys) {
-                    group.addTask { await waitToRead(batch, at: voter) ? batch.keys : [] }
+                    group.addTask {
+                        let hasAnswered = await waitToRead(batch, at: voter)
+                        return hasAnswered ? batch.keys : []
+                    }
                 }
             }
             for await answered in group {
@@ -110,10 +111,9 @@ struct VoterLocks: Sendable {
             }
             return true
         }
-        let message = cache.descriptor.message(
-            .lock(token: 0, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes),
-            body: batch.encoded
-        )
-        return await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true).status == .ok
+        let request = Request.lock(token: KeyLock.noToken, waitMilliseconds: 0, isReadOnly: false, quorumSizes: quorumSizes)
+        let message = cache.descriptor.message(request, body: batch.encoded)
+        let response = await cluster.call(voter, message, timeout: Self.readTimeout, failsIfUnresponsive: true)
+        return response.status == .ok
     }
 }
