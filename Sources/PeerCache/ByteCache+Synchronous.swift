@@ -56,7 +56,10 @@ extension ByteCache {
         return true
     }
 
-    private static let synchronousValueBytesMax = 16 << 10
+    /// Running `decide` on a larger value would block the event loop.
+    private static let synchronousValueBytesMax = 16 * 1024
+    /// The attempts are limited, because every attempt could conflict with another thread's write.
+    private static let synchronousAttemptsMax = 8
 
     /// Updates a key atomically. If the update cannot be synchronous, changes nothing and returns nil. Use ``change(_:_:)`` in that case.
     package func changeNow<R: Sendable>(_ key: [UInt8], _ decide: (Entry?) -> (Change, R)) throws -> R? {
@@ -64,28 +67,18 @@ extension ByteCache {
         let start = ClusterClock.monotonicNanoseconds
         let key = untyped.descriptor.key(key)
         let owner = untyped.owner
-        // Limit the retries, because every attempt could conflict with another thread's write. Give up if the key has queued updates.
-        for _ in 0..<8 where untyped.owner.updateQueue.isFree(key.bytes) {
+        for _ in 0..<Self.synchronousAttemptsMax {
+            // Skip the attempt if the key has queued updates.
+            guard owner.updateQueue.isFree(key.bytes) else { continue }
             let knownStamp = untyped.entries.knownStamp(key)
             // Give up if the key's slot is still being transferred to this peer, or if the key has other replicas.
             guard untyped.owner.replicator.isServing(key.hash), untyped.replicaWriter.otherReplicas(key.hash).isEmpty else { return nil }
             let found = untyped.entries.storedValue(key)
-            // Running `decide` on a large value would block the event loop.
             if let found, found.bytes.readableBytes > Self.synchronousValueBytesMax {
                 return nil
             }
             let (change, result) = decide(found.map(Entry.init))
-            let content: Content
-            switch change {
-            case .keep:
-                return result
-            case .remove:
-                content = .tombstone()
-            case .store(let value, let ttl, let tags):
-                content = .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
-            case .replace(let value):
-                content = .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
-            }
+            guard let content = content(for: change, replacing: found) else { return result }
             if case .value(let value, _, _, _) = content, value.readableBytes > untyped.cluster.valueBytesMax {
                 return nil
             }
@@ -93,11 +86,7 @@ extension ByteCache {
             switch owner.writeNow(KeyOwner.Write(content: content, versionedValue: current), to: key).step {
             case .replicate, .superseded:
                 untyped.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
-                if case .remove = change {
-                    untyped.statistics.counters.add(.removes)
-                } else {
-                    untyped.statistics.counters.add(.sets)
-                }
+                untyped.statistics.counters.add(content.isRemoval ? .removes : .sets)
                 untyped.statistics.metrics.operations.record(.set, since: start)
                 return result
             case .conflict:
@@ -109,18 +98,33 @@ extension ByteCache {
         return nil
     }
 
+    /// Returns what a change writes, or nil if it writes nothing.
+    private func content(for change: Change, replacing found: FoundValue?) -> Content? {
+        switch change {
+        case .keep:
+            nil
+        case .remove:
+            .tombstone()
+        case .store(let value, let ttl, let tags):
+            .value(value, ttl: ttl ?? defaultTTL, isFill: false, tags: tags)
+        case .replace(let value):
+            .value(value, ttl: found?.ttl, isFill: false, tags: found?.tags ?? .empty)
+        }
+    }
+
     /// The cache can gain a dependent during the write, so the caller must still start removing derived values afterwards.
     private func synchronousCache(writing key: [UInt8]) -> UntypedCache? {
-        synchronousCache(key).flatMap { $0.owner.backingStore == nil && !$0.inputs.dependencyNode.hasDependents ? $0 : nil }
+        guard let untyped = synchronousCache(key) else { return nil }
+        guard untyped.owner.backingStore == nil, !untyped.inputs.dependencyNode.hasDependents else { return nil }
+        return untyped
     }
 
     /// Returns the cache, or nil if the operation cannot be synchronous. For example, strict and versioned caches always give nil.
     private func synchronousCache(_ key: [UInt8]) -> UntypedCache? {
         let untyped = cache
-        guard untyped.descriptor.failure == nil, untyped.votes == nil, !untyped.descriptor.types.isVersioned,
-            untyped.cluster.lifecycle.isRunning,
-            untyped.fences.pendingRemovals.isIdle, key.count <= WireLimits.keyBytesMax
-        else { return nil }
+        guard untyped.descriptor.failure == nil, untyped.votes == nil, !untyped.descriptor.types.isVersioned else { return nil }
+        guard untyped.cluster.lifecycle.isRunning, untyped.fences.pendingRemovals.isIdle else { return nil }
+        guard key.count <= WireLimits.keyBytesMax else { return nil }
         return untyped
     }
 }

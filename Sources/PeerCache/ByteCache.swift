@@ -82,8 +82,9 @@ package struct ByteCache: Sendable {
             if untyped.owner.updateQueue.hasLocks {
                 await untyped.owner.updateQueue.waitToRead(key)
             }
-            return try await Deadline.limit(to: hasLoader ? .max : deadline) { try await untyped.client.read(untyped.descriptor.key(key)) }
-                .map(Entry.init)
+            let readDeadline = hasLoader ? .max : deadline
+            let found = try await Deadline.limit(to: readDeadline) { try await untyped.client.read(untyped.descriptor.key(key)) }
+            return found.map(Entry.init)
         }
     }
 
@@ -101,34 +102,40 @@ package struct ByteCache: Sendable {
             }
             var list = KeyList(count: keys.count, untyped.descriptor.secret)
             let indices = keys.map { key in key.withUnsafeBytes { list.insert($0) } }
-            var values = [ByteBuffer?](repeating: nil, count: list.count)
-            var unresolved: [Int] = []
-            let batchResults = try await Deadline.limit(to: deadline) { try await untyped.client.readMany(list) }
-            for (position, result) in batchResults.enumerated() {
-                switch result {
-                case .bytes(let bytes):
-                    values[position] = bytes
-                case .cacheable(let found):
-                    values[position] = found.found.bytes
-                case .absent:
-                    break
-                case .unresolved:
-                    unresolved.append(position)
-                }
-            }
-            if !unresolved.isEmpty {
-                let unresolvedKeys = unresolved.map { untyped.descriptor.key(Array(list.bytes[list[$0]])) }
-                let results = try await Deadline.limit(to: deadline) {
-                    try await ConcurrentLoads(of: untyped.descriptor).run(count: unresolvedKeys.count) {
-                        try await untyped.client.read(unresolvedKeys[$0])
-                    }
-                }
-                for (index, found) in results {
-                    values[unresolved[index]] = found?.bytes
-                }
-            }
+            let values = try await Self.readValues(of: list, in: untyped, until: deadline)
             return indices.map { values[$0] }
         }
+    }
+
+    /// Reads distinct keys in bulk, and then individually those that the bulk read has left unresolved.
+    private static func readValues(of list: KeyList, in untyped: UntypedCache, until deadline: Int64) async throws -> [ByteBuffer?] {
+        var values = [ByteBuffer?](repeating: nil, count: list.count)
+        var unresolved: [Int] = []
+        let batchResults = try await Deadline.limit(to: deadline) { try await untyped.client.readMany(list) }
+        for (position, result) in batchResults.enumerated() {
+            switch result {
+            case .bytes(let bytes):
+                values[position] = bytes
+            case .cacheable(let value):
+                values[position] = value.found.bytes
+            case .absent:
+                break
+            case .unresolved:
+                unresolved.append(position)
+            }
+        }
+        guard !unresolved.isEmpty else { return values }
+
+        let unresolvedKeys = unresolved.map { position in untyped.descriptor.key(Array(list.bytes[list[position]])) }
+        let results = try await Deadline.limit(to: deadline) {
+            try await ConcurrentLoads(of: untyped.descriptor).run(count: unresolvedKeys.count) { index in
+                try await untyped.client.read(unresolvedKeys[index])
+            }
+        }
+        for (index, found) in results {
+            values[unresolved[index]] = found?.bytes
+        }
+        return values
     }
 
     /// Returns a page of keys and the next cursor, which is nil after the last page. See ``Cache/keys(from:)``.
@@ -164,7 +171,9 @@ package struct ByteCache: Sendable {
             let start = ClusterClock.monotonicNanoseconds
             var seen: Set<[UInt8]> = []
             var pairs: [BatchWriter.Pair] = []
-            for (key, value) in values.reversed() where seen.insert(key).inserted {
+            for (key, value) in values.reversed() {
+                let isLastOccurrence = seen.insert(key).inserted
+                guard isLastOccurrence else { continue }
                 try await untyped.preconditions.prepare(key)
                 pairs.append(BatchWriter.Pair(key: untyped.descriptor.key(key), value: value))
             }
@@ -182,9 +191,8 @@ package struct ByteCache: Sendable {
                     try await untyped.preconditions.prepare(key)
                 }
                 let pairs = values.map { BatchWriter.Pair(key: untyped.descriptor.key($0.key), value: $0.value) }
-                return await untyped.batchWriter.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start).map {
-                    $0.map(PeerCacheError.converting)
-                }
+                let errors = await untyped.batchWriter.writeEach(pairs, ttl: ttl ?? defaultTTL, since: start)
+                return errors.map { error in error.map(PeerCacheError.converting) }
             }
         } catch {
             return values.map { _ in error }

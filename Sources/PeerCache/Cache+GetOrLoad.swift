@@ -40,13 +40,13 @@ extension Cache {
         let start = ClusterClock.monotonicNanoseconds
         defer { untyped.statistics.metrics.operations.record(.get, since: start) }
         do {
-            return try await find(bytes, oldIsFallback, load)
+            return try await find(bytes, oldIsFallback: oldIsFallback, load: load)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }
     }
 
-    private func find(_ bytes: [UInt8], _ oldIsFallback: Bool, _ load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
+    private func find(_ bytes: [UInt8], oldIsFallback: Bool, load: (Value?) async throws -> Loaded<Value>) async throws -> Value? {
         try await untyped.preconditions.prepare(bytes)
         let key = untyped.descriptor.key(bytes)
         let token = untyped.nearCache.nearToken(key.hash)
@@ -54,6 +54,7 @@ extension Cache {
         let reader = untyped.inputs.beginRecordedRead()
         var lease = LoadLease(grantor: .ungranted)
         var undecodable: Stamp?
+        // The second attempt asks the owner to replace a value that cannot be decoded.
         search: for attempt in 0..<2 {
             switch try await untyped.client.readOrLease(key, replacing: undecodable) {
             case .lease(let granted):
@@ -89,9 +90,8 @@ extension Cache {
             let renewal = lease.old == nil ? nil : reader?.renewal
             built = try await runClosure(load, for: key, replacing: lease.old, oldIsFallback: oldIsFallback, renewal: renewal)
         } catch {
-            if let stale = await untyped.leaseHolder.end(lease, of: key, LoadLease.Outcome(error)),
-                let value = value(of: stale, key, token: nil)
-            {
+            let stale = await untyped.leaseHolder.end(lease, of: key, LoadLease.Outcome(error))
+            if let stale, let value = value(of: stale, key, token: nil) {
                 reader?.endRead(of: key.hash, in: untyped.inputs, stale)
                 return value
             }
@@ -115,7 +115,8 @@ extension Cache {
         renewal: InputRenewal?
     ) async throws -> ClosureResult<Value> {
         let inputs = untyped.inputs.makeInputRecorder(expectsReads: !oldIsFallback, renewal: renewal)
-        let old = oldIsFallback || stored?.isReusable == true ? stored : nil
+        let mayPassOldValue = oldIsFallback || stored?.isReusable == true
+        let old = mayPassOldValue ? stored : nil
         let previous = old.flatMap { PreviousValue($0, codec) }
         let context = LoadContext(batcher: LoadContext.current?.batcher, inputs: inputs, tracker: untyped.inputs)
         let loaded: Loaded<Value> = try await context.run { try await load(previous?.value) }
@@ -132,5 +133,10 @@ private struct ClosureResult<Value: Sendable>: Sendable {
     let encoded: ErasedLoader.Result
 
     /// A closure that uses `try?` returns nil when its task is cancelled, even if the key exists. That nil is not shared with others.
-    var outcome: LoadLease.Outcome { original == nil && Task.isCancelled ? .abandoned : .loaded(encoded) }
+    var outcome: LoadLease.Outcome {
+        if original == nil, Task.isCancelled {
+            return .abandoned
+        }
+        return .loaded(encoded)
+    }
 }

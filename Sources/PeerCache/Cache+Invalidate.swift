@@ -27,8 +27,8 @@ extension Cache {
         let keys = keys.map(\.keyBytes)
         // `try?` does not hide an error here. A failed removal does not throw, but is queued for a retry.
         try? await untyped.invalidator.withLinkedCaches { invalidator in
-            _ = try await ConcurrentLoads(of: invalidator.cache).run(count: keys.count) {
-                await invalidator.invalidate(keys[$0], until: deadline)
+            _ = try await ConcurrentLoads(of: invalidator.cache).run(count: keys.count) { index in
+                await invalidator.invalidate(keys[index], until: deadline)
             }
         }
     }
@@ -60,6 +60,9 @@ extension Cache {
     public func invalidate(taggedAnyOf tags: some Sequence<String>) async {
         let deadline = untyped.cluster.removalDeadline
         let names = Array(tags)
-        try? await untyped.invalidator.withLinkedCaches { await $0.invalidate(tags: names.map($0.cache.tagNames.hash), until: deadline) }
+        try? await untyped.invalidator.withLinkedCaches { invalidator in
+            let hashes = names.map(invalidator.cache.tagNames.hash)
+            await invalidator.invalidate(tags: hashes, until: deadline)
+        }
     }
 }

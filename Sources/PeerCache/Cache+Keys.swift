@@ -27,8 +27,10 @@ extension Cache {
     ///   `CancellationError`.
     public func keys(from cursor: Int = 0) async throws -> (keys: [Key], next: Int?) {
         do {
-            let batch = try await Deadline.limit(to: untyped.preconditions.prepare()) { try await untyped.keyLister.keys(from: cursor) }
-            return (batch.keys.compactMap { $0.withUnsafeBytes { Key(keyBytes: $0) } }, batch.next)
+            let deadline = try await untyped.preconditions.prepare()
+            let page = try await Deadline.limit(to: deadline) { try await untyped.keyLister.keys(from: cursor) }
+            let keys = page.keys.compactMap { bytes in bytes.withUnsafeBytes { Key(keyBytes: $0) } }
+            return (keys, page.next)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

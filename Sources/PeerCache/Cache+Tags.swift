@@ -42,8 +42,9 @@ extension Cache {
         let names = Array(tags)
         do {
             try await untyped.preconditions.prepare()
-            try await untyped.invalidator.withLinkedCaches {
-                try await $0.removeAll(tagged: names.map($0.cache.tagNames.hash), until: deadline)
+            try await untyped.invalidator.withLinkedCaches { invalidator in
+                let hashes = names.map(invalidator.cache.tagNames.hash)
+                try await invalidator.removeAll(tagged: hashes, until: deadline)
             }
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)

@@ -38,14 +38,20 @@ extension Cache {
                 return (isRemovable ? .write(.tombstone()) : .keep, result)
             }
             let encoded = try encode(value)
-            guard let found, ttl == nil else {
-                let newTTL = untyped.entries.ttl(ttl, hashedKey.hash)
-                return (.write(.value(encoded, ttl: newTTL, isFill: false), preserving: found == nil ? [] : .tags), result)
-            }
-            return (
-                encoded == found.bytes ? .keep : .write(.value(encoded, ttl: nil, isFill: false), preserving: [.expiry, .tags]), result
-            )
+            return (action(storing: encoded, ttl: ttl, replacing: found, under: hashedKey), result)
         }
+    }
+
+    /// Returns the write for an updated value. An existing value keeps its tags, and also its expiry unless `ttl` is set.
+    private func action(storing encoded: ByteBuffer, ttl: Duration?, replacing found: FoundValue?, under key: HashedKey) -> UpdateAction {
+        guard let found, ttl == nil else {
+            let newTTL = untyped.entries.ttl(ttl, key.hash)
+            return .write(.value(encoded, ttl: newTTL, isFill: false), preserving: found == nil ? [] : .tags)
+        }
+        if encoded == found.bytes {
+            return .keep
+        }
+        return .write(.value(encoded, ttl: nil, isFill: false), preserving: [.expiry, .tags])
     }
 
     /// Returns the fresh value of a key and resets its time to live. Use it instead of `get` to keep active sessions alive. No loader runs.
@@ -66,15 +72,19 @@ extension Cache {
             guard let found, let value = decodeWithoutReload(found, of: hashedKey) else {
                 return (.keep, nil)
             }
-            let remaining = found.ttl
-            let isLongEnough =
-                if let remaining, let newTTL {
-                    remaining <= newTTL && remaining > newTTL / 8 * 7
-                } else {
-                    remaining == newTTL
-                }
-            return (isLongEnough ? .keep : .write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
+            if Self.isRemainingTTL(found.ttl, closeTo: newTTL) {
+                return (.keep, value)
+            }
+            return (.write(.value(found.bytes, ttl: newTTL, isFill: false), preserving: .tags), value)
         }
+    }
+
+    /// Whether a remaining time to live lies within the last eighth of `target`. Nil stands for a value that never expires.
+    private static func isRemainingTTL(_ remaining: Duration?, closeTo target: Duration?) -> Bool {
+        guard let remaining, let target else {
+            return remaining == target
+        }
+        return remaining <= target && remaining > target / 8 * 7
     }
 
     private func change<Result>(_ key: [UInt8], _ decide: (FoundValue?) throws -> (UpdateAction, Result)) async throws -> Result {

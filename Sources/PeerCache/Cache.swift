@@ -240,16 +240,26 @@ extension Cache {
     func peekLocalStore(_ key: Key) -> Value? {
         guard untyped.descriptor.failure == nil, !untyped.cluster.lifecycle.isStopped else { return nil }
         let key = untyped.descriptor.key(key.keyBytes)
-        let isUsable =
-            (LoadContext.current == nil || untyped.cluster.routing.isOwned(key.hash)) && untyped.resolver.isLocalReplicaUsable(key.hash)
-        let found = isUsable && !untyped.fences.pendingRemovals.covers(key, of: untyped.descriptor) ? untyped.entries.storedValue(key) : nil
+        let found = mayPeek(key) ? untyped.entries.storedValue(key) : nil
         untyped.inputs.warnIfUnlistedInput()
         if let recorder = untyped.inputs.activeRecorder {
             recorder.record(key.hash, in: untyped.inputs, found)
             recorder.limitToLocalAbsence(of: key, in: untyped.inputs)
         }
-        guard let found, !untyped.fences.isInvalidated(found, of: key, by: untyped.fences.invalidationFence(for: key)) else { return nil }
+        guard let found else { return nil }
+        let fence = untyped.fences.invalidationFence(for: key)
+        guard !untyped.fences.isInvalidated(found, of: key, by: fence) else { return nil }
         return decodeWithoutReload(found, of: key)
+    }
+
+    /// Whether ``peek(_:)`` may return the value in this peer's store.
+    private func mayPeek(_ key: HashedKey) -> Bool {
+        let isInsideLoader = LoadContext.current != nil
+        if isInsideLoader, !untyped.cluster.routing.isOwned(key.hash) {
+            return false
+        }
+        guard untyped.resolver.isLocalReplicaUsable(key.hash) else { return false }
+        return !untyped.fences.pendingRemovals.covers(key, of: untyped.descriptor)
     }
 
     /// Reads a key that missed the near cache. Like ``nearValue(_:)``, it is inlinable so that the key's encoding is specialized.
@@ -289,14 +299,11 @@ extension Cache {
         let callDeadline = try await untyped.preconditions.prepare(bytes)
         let key = untyped.descriptor.key(bytes)
         let token = untyped.nearCache.nearToken(key.hash)
-        guard
-            let found = try await Deadline.limit(
-                to: untyped.descriptor.loader == nil ? callDeadline : .max,
-                { try await untyped.client.read(key) }
-            )
-        else {
-            return nil
-        }
+        // A load has its own timeout, so the call's deadline applies only without a loader.
+        let deadline = untyped.descriptor.loader == nil ? callDeadline : .max
+        let found = try await Deadline.limit(to: deadline) { try await untyped.client.read(key) }
+        guard let found else { return nil }
+
         if let value = value(of: found, key, token: token) {
             return value
         }

@@ -149,23 +149,44 @@ public struct CacheOptions: Sendable, Hashable {
 
     /// The stale window (``staleFor``) in store ticks, rounded up.
     package var staleWindowTicks: UInt32 {
-        UInt32(clamping: (UInt64(staleFor.millisecondsRoundedUp) + Tick.milliseconds - 1) / Tick.milliseconds)
+        let milliseconds = UInt64(staleFor.millisecondsRoundedUp)
+        let ticks = (milliseconds + Tick.milliseconds - 1) / Tick.milliseconds
+        return UInt32(clamping: ticks)
     }
 
     static let copiesMax = PlacementUpdater.copiesMax
 
     func validate(cache: String) throws(PeerCacheError) {
-        func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
+        let check = OptionCheck(cache: cache)
+        try validateNames(cache: cache, check)
+        try validateReplication(check)
+        try validateStorage(check)
+        try validateTiming(check)
+        try validateInputs(cache: cache, check)
+        try validateAudit(check)
+    }
+
+    /// Throws an error that names the cache, the option, its value and the allowed values, unless a condition holds.
+    private struct OptionCheck {
+        let cache: String
+
+        func callAsFunction(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {
             if !isValid {
                 throw PeerCacheError(.invalidConfiguration, "cache \"\(cache)\": \(property) is \(value); \(allowed)")
             }
         }
+    }
+
+    private func validateNames(cache: String, _ check: OptionCheck) throws(PeerCacheError) {
         let nameBytes = cache.utf8.count
         try check(1...128 ~= nameBytes, "the name's length", "\(nameBytes) bytes", "use a name of 1...128 bytes of UTF-8")
         if let replaces {
             let isValid = 1...128 ~= replaces.utf8.count && replaces != cache
             try check(isValid, "replaces", "\"\(replaces)\"", "use the cache's former name, and give this cache a new one")
         }
+    }
+
+    private func validateReplication(_ check: OptionCheck) throws(PeerCacheError) {
         try check(1...Self.copiesMax ~= copies, "copies", copies, "use 1...\(Self.copiesMax)")
         try check(1...copies ~= readFrom, "readFrom", readFrom, "use 1...\(copies), because it cannot exceed `copies`")
         try check(1...copies ~= ackedBy, "ackedBy", ackedBy, "use 1...\(copies), because it cannot exceed `copies`")
@@ -175,6 +196,9 @@ public struct CacheOptions: Sendable, Hashable {
             readFrom,
             "reading from several replicas requires readFrom + ackedBy > `copies` (\(copies)); raise `ackedBy`, or use 1"
         )
+    }
+
+    private func validateStorage(_ check: OptionCheck) throws(PeerCacheError) {
         if let memoryMax {
             try check(
                 memoryMax.bytes >= ByteStore.quotaMin,
@@ -191,6 +215,9 @@ public struct CacheOptions: Sendable, Hashable {
         )
         try check(effectiveNearFor >= .zero, "nearFor", effectiveNearFor, "use zero (no near cache) or more")
         try check(0...1_000_000_000 ~= nearSampling, "nearSampling", nearSampling, "use 0 (no sampling) or 1...1000000000")
+    }
+
+    private func validateTiming(_ check: OptionCheck) throws(PeerCacheError) {
         try check(loadTimeout >= .milliseconds(1) && loadTimeout <= .seconds(600), "loadTimeout", loadTimeout, "use 1 ms...600 s")
         if let refreshAt {
             try check(0..<1 ~= refreshAt, "refreshAt", refreshAt, "use a fraction of the TTL, 0..<1, or nil")
@@ -203,12 +230,17 @@ public struct CacheOptions: Sendable, Hashable {
         let year = Duration.seconds(365 * 86_400)
         try check(.zero...year ~= staleFor, "staleFor", staleFor, "use zero...365 days")
         try check(.zero...year ~= absentFor, "absentFor", absentFor, "use zero...365 days")
-        if !inputNames.isEmpty {
-            let isValid = inputNames.count <= WireCache.inputsMax && inputNames.allSatisfy { 1...128 ~= $0.utf8.count }
-            try check(isValid, "dependsOn", inputNames, "list at most \(WireCache.inputsMax) caches, with names of 1...128 bytes")
-            try check(!inputNames.contains(cache), "dependsOn", inputNames, "a cache cannot depend on itself; use tags instead")
-            try check(quorumSizes == nil, "dependsOn", inputNames, "a strict cache cannot depend on other caches; use a fast cache")
-        }
+    }
+
+    private func validateInputs(cache: String, _ check: OptionCheck) throws(PeerCacheError) {
+        guard !inputNames.isEmpty else { return }
+        let isValid = inputNames.count <= WireCache.inputsMax && inputNames.allSatisfy { 1...128 ~= $0.utf8.count }
+        try check(isValid, "dependsOn", inputNames, "list at most \(WireCache.inputsMax) caches, with names of 1...128 bytes")
+        try check(!inputNames.contains(cache), "dependsOn", inputNames, "a cache cannot depend on itself; use tags instead")
+        try check(quorumSizes == nil, "dependsOn", inputNames, "a strict cache cannot depend on other caches; use a fast cache")
+    }
+
+    private func validateAudit(_ check: OptionCheck) throws(PeerCacheError) {
         if let audit = audit.schedule {
             try check(.milliseconds(100) ... .seconds(86_400) ~= audit.interval, "audit's interval", audit.interval, "use 100 ms...1 day")
             try check(1...Auditor.keysMax ~= audit.keys, "audit's number of keys", audit.keys, "use 1...\(Auditor.keysMax)")

@@ -5,6 +5,8 @@ internal import PeerCacheQuorum
 extension CachePeer {
     /// How many times the peer may switch to a new ID because another process uses its ID. One more collision makes `run()` fail.
     private static let newIDsMax = 3
+    /// The length of 128 bits in hexadecimal.
+    private static let recommendedSecretBytes = 32
 
     /// Runs the peer, which listens, joins the cluster and serves requests until ``stop()`` or a graceful shutdown. Call this only once.
     ///
@@ -15,9 +17,8 @@ extension CachePeer {
     /// - Throws: `.addressUnavailable` with the system's error, `.invalidConfiguration` if a registered cache has invalid options,
     ///   `.alreadyRunning`, or `.duplicateIdentity` if the peer's IDs repeatedly collide with those of other processes.
     public func run() async throws {
-        if try beginRunning() {
-            try await serve(onListening: {})
-        }
+        guard try beginRunning() else { return }
+        try await serve(onListening: {})
     }
 
     /// Runs the peer in the background, for programs without a `ServiceGroup`. Call ``stop()`` at shutdown.
@@ -40,7 +41,8 @@ extension CachePeer {
                     caller?.resume()
                 } catch {
                     if let caller {
-                        return caller.resume(throwing: error)
+                        caller.resume(throwing: error)
+                        return
                     }
                     logger.error("Cache peer has failed; restart the process", metadata: [LogKey.error.rawValue: "\(error)"])
                     onFailure(error)
@@ -83,26 +85,31 @@ extension CachePeer {
             for plugin in engine.plugins.all {
                 await plugin.start()
             }
-            var newIDs = 0
-            while true {
-                switch try await runWithOneID(onListening) {
-                case .shutdown:
-                    return
-                case .duplicateID:
-                    guard newIDs < Self.newIDsMax else {
-                        throw PeerCacheError(
-                            .duplicateIdentity,
-                            "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned."
-                        )
-                    }
-                    newIDs += 1
-                case .clockAhead:
-                    cluster.logger.warning(
-                        "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store"
+            try await runUntilShutdown(onListening)
+        }
+    }
+
+    /// Runs the peer, and restarts it with a new ID whenever its ID collides or its clock was ahead.
+    private func runUntilShutdown(_ onListening: () -> Void) async throws {
+        var newIDs = 0
+        while true {
+            switch try await runWithOneID(onListening) {
+            case .shutdown:
+                return
+            case .duplicateID:
+                guard newIDs < Self.newIDsMax else {
+                    throw PeerCacheError(
+                        .duplicateIdentity,
+                        "Another process used this peer's ID \(newIDs + 1) times. Check whether running machines are being cloned."
                     )
                 }
-                try takeNewID()
+                newIDs += 1
+            case .clockAhead:
+                cluster.logger.warning(
+                    "Clock was ahead when this peer started; adopting the cluster's time and restarting with an empty store"
+                )
             }
+            try takeNewID()
         }
     }
 
@@ -132,7 +139,7 @@ extension CachePeer {
         switch configuration.security?.kind {
         case .insecure?:
             cluster.logger.warning("Security is disabled; anyone who can reach the port can read and write the caches", metadata: metadata)
-        case .sharedSecret(let secret, _)? where secret.utf8.count < 32:
+        case .sharedSecret(let secret, _)? where secret.utf8.count < Self.recommendedSecretBytes:
             cluster.logger.warning(
                 "Shared secret is short and could be recovered from recorded traffic; generate one with `openssl rand -hex 32`",
                 metadata: metadata
@@ -208,19 +215,23 @@ extension CachePeer {
                 reason = result
                 break
             }
-            switch reason {
-            case .shutdown where cluster.lifecycle.isKilled:
-                await transport.stop(isLeaving: false)
-            case .shutdown:
-                await leave(transport)
-            case .duplicateID, .clockAhead:
-                // Make new operations wait for the restart. Do not announce that this peer is leaving. That would retire its ID
-                // permanently, and another process may be using the ID.
-                cluster.lifecycle.enter(.starting)
-                await transport.stop(isLeaving: false)
-            }
+            await stop(transport, for: reason)
             group.cancelAll()
             return reason
+        }
+    }
+
+    private func stop(_ transport: PeerTransport, for reason: StopReason) async {
+        switch reason {
+        case .shutdown where cluster.lifecycle.isKilled:
+            await transport.stop(isLeaving: false)
+        case .shutdown:
+            await leave(transport)
+        case .duplicateID, .clockAhead:
+            // Make new operations wait for the restart. Do not announce that this peer is leaving. That would retire its ID permanently,
+            // and another process may be using the ID.
+            cluster.lifecycle.enter(.starting)
+            await transport.stop(isLeaving: false)
         }
     }
 
@@ -286,7 +297,9 @@ extension CachePeer {
         let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
         try? await ClusterClock.sleep(for: configuration.leaveGrace)
         let isHandoffComplete = await waitForHandoff(transport, others, deadline)
-        if await !engine.pendingRemovals.drain(within: .seconds(1)) {
+
+        let areRemovalsAcknowledged = await engine.pendingRemovals.drain(within: .seconds(1))
+        if !areRemovalsAcknowledged {
             cluster.logger.warning(
                 "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
                 metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"]
@@ -299,7 +312,8 @@ extension CachePeer {
         await transport.stop()
         let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
         if isHandoffComplete {
-            return cluster.logger.info("Cache peer has left", metadata: metadata)
+            cluster.logger.info("Cache peer has left", metadata: metadata)
+            return
         }
         cluster.logger.warning(
             "Cache peer has left without completing the handoff and lost \(unreplicatedValueCount) unreplicated values: \(causeOfFailedHandoff)",
@@ -319,7 +333,8 @@ extension CachePeer {
 
     /// The number of this peer's values in caches with `copies: 1`. In all other caches, the values have replicas on other peers.
     private var unreplicatedValueCount: Int {
-        engine.caches.all.filter { $0.descriptor.options.copies == 1 }.reduce(0) { $0 + engine.store.usage(of: $1.index).entries }
+        let unreplicated = engine.caches.all.filter { $0.descriptor.options.copies == 1 }
+        return unreplicated.reduce(0) { count, cache in count + engine.store.usage(of: cache.index).entries }
     }
 
     /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
@@ -346,6 +361,9 @@ extension CachePeer {
     /// - Parameter others: The other peers that held slots when this peer began to leave.
     static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
         guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }
-        return others.contains { view.member($0)?.status.isPresent != true && view.member($0)?.status != .left }
+        return others.contains { peer in
+            guard let status = view.member(peer)?.status else { return true }
+            return !status.isPresent && status != .left
+        }
     }
 }

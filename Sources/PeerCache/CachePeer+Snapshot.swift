@@ -202,9 +202,21 @@ extension CachePeer {
 
     /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
     public var readiness: PeerReadiness {
-        var reasons: [String] = []
         let phase = cluster.lifecycle.currentPhase
         let routing = cluster.routing
+        var reasons = startupReasons(in: phase, routing)
+        if cluster.isObserver {
+            reasons += observerReasons(routing)
+        } else {
+            reasons += membershipReasons(in: phase, routing)
+            reasons += replicationReasons(in: phase, routing)
+        }
+        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+    }
+
+    /// The reasons for not being ready that apply to both members and observers.
+    private func startupReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
         switch phase {
         case .idle:
             reasons.append("`run()` has not been called")
@@ -223,15 +235,23 @@ extension CachePeer {
         for value in everywhereValues.all where value.ageMilliseconds == nil {
             reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
         }
-        if cluster.isObserver {
-            if cluster.directory.all().isEmpty {
-                reasons.append("no connection to any peer")
-            }
-            if routing.placement.isEmpty {
-                reasons.append("no peer that holds slots is known")
-            }
-            return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+        return reasons
+    }
+
+    private func observerReasons(_ routing: Routing) -> [String] {
+        var reasons: [String] = []
+        if cluster.directory.all().isEmpty {
+            reasons.append("no connection to any peer")
         }
+        if routing.placement.isEmpty {
+            reasons.append("no peer that holds slots is known")
+        }
+        return reasons
+    }
+
+    /// The reasons why a member has not found or reached the other members.
+    private func membershipReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
         if routing.view != nil, routing.placement.isEmpty {
             reasons.append("no peer holds slots: all have weight 0 or are leaving")
         }
@@ -255,6 +275,12 @@ extension CachePeer {
         case .foreign(let address, let reason):
             reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
         }
+        return reasons
+    }
+
+    /// The reasons why a member cannot serve all of its slots.
+    private func replicationReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
         let needed = engine.caches.all.compactMap { $0.descriptor.quorumSizes?.votersMin }.max() ?? 0
         let placed = routing.placement.members.count
         if placed > 0, placed < needed {
@@ -274,7 +300,7 @@ extension CachePeer {
         if slots.dirty > 0 {
             reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified")
         }
-        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+        return reasons
     }
 }
 

@@ -40,8 +40,10 @@ extension CachePeer {
         { [weak engine] in
             // Remove all near-cache entries, because their expiry follows the system clock and ignores the test clock. Calling
             // `markPossiblyStale` on all slots instead would take 10 ms in a debug build.
-            engine?.coherence.near.removeAll()
-            return engine?.tickLocally() != nil
+            guard let engine else { return false }
+            engine.coherence.near.removeAll()
+            engine.tickLocally()
+            return true
         }
     }
 
@@ -70,7 +72,9 @@ extension CachePeer {
     /// This peer's placement digest and the IDs of the members that it considers present. Peers that have converged return the same result.
     package var membersPresent: (ids: Set<String>, digest: UInt64) {
         let routing = cluster.routing
-        return (Set((routing.view?.members ?? []).filter(\.status.isPresent).map(\.record.id.description)), routing.digest)
+        let members = routing.view?.members ?? []
+        let ids = members.filter(\.status.isPresent).map(\.record.id.description)
+        return (Set(ids), routing.digest)
     }
 }
 

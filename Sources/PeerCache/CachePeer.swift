@@ -32,8 +32,7 @@ public final class CachePeer: Service, Sendable {
     /// Held while the application registers a cache.
     let registration = Lock(())
     let ignoredSettings = IgnoredSettingsLog()
-    /// The number of loads that each cache had refused at the last check, and the time of the last warning about them.
-    let refusedLoads = Lock<(counts: [UInt64], warnedAt: Int64?)>(([], nil))
+    let refusedLoads = Lock(RefusedLoads())
     let makePeerID: @Sendable () -> PeerID
 
     /// The state that is recreated when the peer takes a new ID. Each stream buffers one element, so repeated signals are coalesced.
@@ -90,15 +89,16 @@ public final class CachePeer: Service, Sendable {
 
         let caches = engine.caches
         let callers = engine.callers
-        let outboxBytes = max(1 << 20, min(configuration.memory.bytes / 16, 16 << 20))
+        let outboxBytes = configuration.outboxBytes
         voters = VoterDriver(cluster: cluster, caches: caches, replicator: engine.replicator, configuration: validated.voters) {
             [weak updater = engine.updater] in updater?.cachesChanged(isStrict: true)
         }
-        tier = try (cluster.isObserver ? nil : configuration.tier).map {
+        let tierSettings = cluster.isObserver ? nil : configuration.tier
+        tier = try tierSettings.map { settings in
             Tier(
-                try $0.makeStore(configuration),
-                keepFor: $0.keepFor,
-                timeout: $0.timeout,
+                try settings.makeStore(configuration),
+                keepFor: settings.keepFor,
+                timeout: settings.timeout,
                 outboxBytes: outboxBytes,
                 cluster: cluster,
                 caches: caches,
@@ -110,26 +110,43 @@ public final class CachePeer: Service, Sendable {
                 try CachePeer(configuration: configuration.observer(of: name, discovery))
             }
         }
-        regions = cluster.isObserver || links.isEmpty ? nil : Regions(links, cluster: cluster)
+        let replicatesToRegions = !cluster.isObserver && !links.isEmpty
+        regions = replicatesToRegions ? Regions(links, cluster: cluster) : nil
         everywhereValues = EverywhereValues(callers: callers)
         metrics = PeerMetrics(configuration, cluster: cluster, hotKeys: engine.hotKeys)
 
         identity = Lock(Self.identity(validated.transport, cluster, engine.makeRequestHandler(), eventBroadcast))
 
+        addPlugins()
+        metrics.reporter?.createHandlers(statistics)
+    }
+
+    /// Connects the features outside the engine to its requests and events.
+    private func addPlugins() {
+        let caches = engine.caches
+        let callers = engine.callers
+        let store = engine.store
         let hosting = CacheHosting(
             caches: caches,
             links: engine.links,
             dependencies: engine.dependencies,
             isObserver: cluster.isObserver,
             storeBytes: store.memory.limit
-        ) { [weak self] name, options, types in self?.register(name, options: options, types: types, loader: nil) }
+        ) { [weak self] name, options, types in
+            self?.register(name, options: options, types: types, loader: nil)
+        }
         let plugins: [(any Plugin)?] = [
-            hosting, voters, VoterServer(voters: voters, callers: callers, hashKey: hashKey), LockServer(callers: callers), tier, regions,
+            hosting,
+            voters,
+            VoterServer(voters: voters, callers: callers, hashKey: hashKey),
+            LockServer(callers: callers),
+            tier,
+            regions,
             RegionServer(cluster: cluster, caches: caches, callers: callers, store: store, coherence: engine.coherence, regions: regions),
-            everywhereValues, StatusServer(callers: callers) { [weak self] in self?.statusJSON },
+            everywhereValues,
+            StatusServer(callers: callers) { [weak self] in self?.statusJSON },
         ]
         plugins.forEach(engine.plugins.add)
-        metrics.reporter?.createHandlers(statistics)
     }
 
     static func identity(
@@ -156,7 +173,10 @@ public final class CachePeer: Service, Sendable {
                 }
                 MembershipLog.write(event, view, cluster.clock, to: cluster.logger)
                 guard let event = PeerEvent(event) else { return }
-                broadcast.send(event) { (view()?.members ?? []).filter(\.status.isPresent).map { PeerEvent.Member($0.record) } }
+                broadcast.send(event) {
+                    let members = view()?.members ?? []
+                    return members.filter(\.status.isPresent).map { PeerEvent.Member($0.record) }
+                }
             }
         )
         return Identity(transport: transport, refutations: refutations, duplicates: duplicates)
@@ -238,7 +258,7 @@ public final class CachePeer: Service, Sendable {
         batch: Int,
         loader: @escaping @Sendable ([Key]) async throws -> [Key: Loaded<Value>]
     ) -> Cache<Key, Value> {
-        let countMax = max(1, min(batch, 10_000))
+        let countMax = max(1, min(batch, Self.batchKeysMax))
         let batcher = LoadBatcher(countMax: countMax, engine.batches, loader)
         var erased = ErasedLoader(tagNames(name), codec, receivesOldValue: false, returnsLoaded: true) { key, _ in
             try await batcher.load(key)
@@ -247,6 +267,8 @@ public final class CachePeer: Service, Sendable {
         erased.batcher = batcher
         return register(name, codec, options, erased)
     }
+
+    private static let batchKeysMax = 10_000
 
     private func tagNames(_ cache: String) -> TagNames {
         TagNames(cache: cache, secret: hashKey.hashSecret(cache: cache))

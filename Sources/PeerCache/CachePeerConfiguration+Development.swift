@@ -8,6 +8,9 @@ internal import Foundation
 
 extension CachePeerConfiguration {
     private static let developmentPeersMax = 8
+    private static let firstDevelopmentPort = 17_600
+    /// The development ports form this many ranges, with one port per peer. A cluster's name selects its range.
+    private static let developmentPortRangeCount: UInt64 = 50
 
     #if DEBUG
     static let isReleaseBuild = false
@@ -34,7 +37,8 @@ extension CachePeerConfiguration {
 
     /// Sets `bind` and `discovery` to the loopback ports that belong to the cluster's name. All scopes share these ports.
     mutating func useDevelopmentAddresses(in scope: DevelopmentScope) {
-        let first = 17_600 + Int(publicHash(cluster) % 50) * Self.developmentPeersMax
+        let rangeIndex = Int(publicHash(cluster) % Self.developmentPortRangeCount)
+        let first = Self.firstDevelopmentPort + rangeIndex * Self.developmentPeersMax
         bind = Endpoint(host: "127.0.0.1", port: first)
         fallbackPortCount = UInt16(Self.developmentPeersMax - 1)
         discovery = .peers((0..<Self.developmentPeersMax).map { "127.0.0.1:\(first + $0)" })

@@ -181,7 +181,11 @@ public struct CachePeerConfiguration: Sendable {
 
         /// Whether only this machine can connect. The address is parsed, so that a name such as "127.example.com" does not count.
         var isLoopback: Bool {
-            host == "localhost" || host == "::1" || (host.hasPrefix("127.") && (try? SocketAddress(ipAddress: host, port: 0)) != nil)
+            if host == "localhost" || host == "::1" {
+                return true
+            }
+            guard host.hasPrefix("127.") else { return false }
+            return (try? SocketAddress(ipAddress: host, port: 0)) != nil
         }
     }
 
@@ -207,7 +211,10 @@ public struct CachePeerConfiguration: Sendable {
 
         private static func multiple(of unit: Int, _ count: Int) -> ByteCount {
             let (bytes, overflow) = count.multipliedReportingOverflow(by: unit)
-            return ByteCount(bytes: overflow ? (count < 0 ? .min : .max) : bytes)
+            guard overflow else {
+                return ByteCount(bytes: bytes)
+            }
+            return ByteCount(bytes: count < 0 ? .min : .max)
         }
     }
 

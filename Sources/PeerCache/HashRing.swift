@@ -12,9 +12,12 @@ public struct HashRing: Sendable {
 
         /// Orders points by position. Ties are rare and are broken by node index, which amounts to ordering by node name.
         static func < (left: Point, right: Point) -> Bool {
-            left.position != right.position ? left.position < right.position : left.node < right.node
+            (left.position, left.node) < (right.position, right.node)
         }
     }
+
+    private static let virtualNodesMax = 4096
+    private static let weightMax = 1000
 
     /// The nodes, sorted by name, without duplicates.
     public private(set) var nodes: [String] = []
@@ -24,7 +27,7 @@ public struct HashRing: Sendable {
     /// Creates an empty ring.
     /// - Parameter virtualNodes: The points per unit of weight, clamped to 1...4,096. More points balance better but use more memory.
     public init(virtualNodes: Int = 150) {
-        self.virtualNodes = min(max(virtualNodes, 1), 4096)
+        self.virtualNodes = min(max(virtualNodes, 1), Self.virtualNodesMax)
     }
 
     /// Adds a node, or changes the weight of an existing node.
@@ -39,7 +42,8 @@ public struct HashRing: Sendable {
         for point in points.indices where points[point].node >= index {
             points[point].node += 1
         }
-        for number in 0..<(virtualNodes * min(max(weight, 0), 1000)) {
+        let clampedWeight = min(max(weight, 0), Self.weightMax)
+        for number in 0..<(virtualNodes * clampedWeight) {
             // Start at seed 1, because keys are hashed with seed 0. Otherwise a key equal to a node's name would always map to that node.
             points.append(Point(position: publicHash(node, seed: UInt64(number) + 1), node: index))
         }
@@ -60,7 +64,9 @@ public struct HashRing: Sendable {
     /// Returns the node for a key, or nil if no node has a positive weight. Takes O(log n) time.
     public func node(forKey key: some CacheKey) -> String? {
         let hash = key.withKeyBytes { publicHash($0) }
-        return points.isEmpty ? nil : nodes[points[firstPoint(atOrAfter: hash) % points.count].node]
+        guard !points.isEmpty else { return nil }
+        let point = points[firstPoint(atOrAfter: hash) % points.count]
+        return nodes[point.node]
     }
 
     /// Returns up to `count` distinct nodes for a key, in clockwise order.

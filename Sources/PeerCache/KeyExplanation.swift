@@ -37,20 +37,46 @@ public struct KeyExplanation: Sendable, Hashable, Codable, CustomStringConvertib
 
     /// A one-line summary.
     public var description: String {
-        let freshness = isHeld ? "stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms" : "not cached"
-        let ttl = ttlLeftMilliseconds.map { ", ttl left \($0) ms" } ?? ""
-        let near = hasNearCopy ? ", in the local near cache" : ""
-        let last = lastRead.map { ", last read that missed the near cache: \($0.rawValue)" } ?? ""
-        let event = isHeld ? "" : lastEvent.map { ", \($0)" } ?? ""
-        let drop = dropReason.map { ", drop reason: \($0)" } ?? ""
-        let ownerStatus =
-            isOwnedHere ? " (this peer)" : answeredBy == owner ? "" : " (unresponsive; \(answeredBy ?? "no replica") responded)"
-        return "slot \(slot), owner \(owner ?? "none")\(ownerStatus), "
-            + "replicas [\(replicas.joined(separator: ", "))], \(freshness)\(event)\(drop)\(ttl)\(near)\(last)"
+        var parts = ["slot \(slot)", ownerDescription, "replicas [\(replicas.joined(separator: ", "))]"]
+        if isHeld {
+            parts.append("stamp \(stamp ?? "?"), age \(ageMilliseconds ?? 0) ms")
+        } else {
+            parts.append("not cached")
+            if let lastEvent {
+                parts.append(lastEvent.description)
+            }
+        }
+        if let dropReason {
+            parts.append("drop reason: \(dropReason)")
+        }
+        if let ttlLeftMilliseconds {
+            parts.append("ttl left \(ttlLeftMilliseconds) ms")
+        }
+        if hasNearCopy {
+            parts.append("in the local near cache")
+        }
+        if let lastRead {
+            parts.append("last read that missed the near cache: \(lastRead.rawValue)")
+        }
+        return parts.joined(separator: ", ")
+    }
+
+    private var ownerDescription: String {
+        let name = "owner \(owner ?? "none")"
+        if isOwnedHere {
+            return "\(name) (this peer)"
+        }
+        if answeredBy == owner {
+            return name
+        }
+        return "\(name) (unresponsive; \(answeredBy ?? "no replica") responded)"
     }
 }
 
 extension KeyExplanation {
+    /// Selects the logical counter in a stamp's clock. The bits above it are the milliseconds.
+    private static let stampCounterMask: UInt64 = 0xFFFF
+
     /// Queries the key's replicas in order, starting with its owner, until one responds.
     init(of key: HashedKey, in cache: UntypedCache) async throws {
         let cluster = cache.cluster
@@ -58,11 +84,11 @@ extension KeyExplanation {
         let deadline = cluster.makeDeadline()
         let owner = routing.owner(key.hash)
         let replicaIDs = routing.replicas(key.hash, copies: cache.descriptor.options.copies)
-        let hasNearCopy = key.withView {
+        let hasNearCopy = key.withView { view in
             cache.nearCache.near.contains(
                 hash: key.hash,
                 cache: cache.index.value,
-                key: $0.bytes,
+                key: view.bytes,
                 nowMilliseconds: ClusterClock.monotonicMilliseconds
             )
         }
@@ -77,20 +103,33 @@ extension KeyExplanation {
             lastRead: cache.statistics.history.last(key.hash).map(ReadSource.init)
         )
         for replica in replicaIDs where answeredBy == nil {
-            let response =
-                replica == routing.me
-                ? .inspected(cache.statistics.inspect(key))
-                : await cluster.call(replica, cache.descriptor.message(.inspect, key: key.bytes), timeout: RequestTimeout(deadline))
+            let response: Response
+            if replica == routing.me {
+                response = .inspected(cache.statistics.inspect(key))
+            } else {
+                let message = cache.descriptor.message(.inspect, key: key.bytes)
+                response = await cluster.call(replica, message, timeout: RequestTimeout(deadline))
+            }
+
             switch response {
             case .inspected(.stored(let stamp, let ttl)):
                 isHeld = true
-                self.stamp = "\(stamp.milliseconds).\(stamp.clock & 0xFFFF)@\(String(stamp.origin, radix: 16))"
+                let counter = stamp.clock & Self.stampCounterMask
+                self.stamp = "\(stamp.milliseconds).\(counter)@\(String(stamp.origin, radix: 16))"
                 ageMilliseconds = Int64(clamping: cluster.milliseconds) - Int64(clamping: stamp.milliseconds)
                 ttlLeftMilliseconds = ttl.map { Int64(clamping: $0) }
                 lastEvent = KeyEvent(loss: nil, millisecondsAgo: ageMilliseconds, peer: routing.view?.peer(of: stamp)?.description)
             case .inspected(.missing(let miss?, let age, let removal, let cause)):
                 dropReason = cause?.name
-                let peer = miss == .expired || miss == .evicted ? replica : miss == .removed ? routing.view?.peer(of: removal) : nil
+                let peer: PeerID? =
+                    switch miss {
+                    case .expired, .evicted:
+                        replica
+                    case .removed:
+                        routing.view?.peer(of: removal)
+                    default:
+                        nil
+                    }
                 lastEvent = KeyEvent(loss: MissReason(miss), millisecondsAgo: age.map { Int64(clamping: $0) }, peer: peer?.description)
             case .unanswered(.cancelled):
                 throw CancellationError()
@@ -107,7 +146,8 @@ extension KeyExplanation {
 extension MembershipView {
     /// Returns the peer that issued a stamp. Returns nil if that peer has not been a member within the last day.
     fileprivate func peer(of stamp: Stamp) -> PeerID? {
-        stamp == .zero ? nil : members.first { $0.record.id.originTag == stamp.origin }?.record.id
+        guard stamp != .zero else { return nil }
+        return members.first { $0.record.id.originTag == stamp.origin }?.record.id
     }
 }
 
@@ -142,6 +182,7 @@ public struct KeyEvent: Sendable, Hashable, Codable, CustomStringConvertible {
             case .ownerLost?:
                 "lost with its replicas"
             }
-        return summary + (millisecondsAgo.map { " \($0) ms ago" } ?? "")
+        guard let millisecondsAgo else { return summary }
+        return "\(summary) \(millisecondsAgo) ms ago"
     }
 }

@@ -37,17 +37,18 @@ extension CachePeerConfiguration.Admin {
             "use a name or an IP address, for example \"0.0.0.0\""
         )
         guard let token else {
-            return try check(
+            try check(
                 isLoopback,
                 "token",
                 "not set, while admin.host \"\(host)\" is not a loopback address",
                 "use 16 or more random characters, for example from `openssl rand -hex 16`"
             )
+            return
         }
         // Report only the token's length, because error messages end up in logs.
         try check(16...256 ~= token.utf8.count, "token", "\(token.utf8.count) bytes long", "use 16...256 characters")
         try check(
-            token.utf8.allSatisfy { 0x21...0x7E ~= $0 },
+            token.utf8.allSatisfy { UInt8(ascii: "!")...UInt8(ascii: "~") ~= $0 },
             "token",
             "not printable ASCII",
             "use letters, digits and punctuation without white space, and check for a trailing newline if it was read from a file"

@@ -24,9 +24,9 @@ extension CachePeer {
         cluster.tasks.start {
             let status = await self.clusterStatus()
             for finding in status.advice(without: status.silenced) {
-                guard let advice = finding.advice, self.metrics.loggedAdvice.withLock({ $0.insert(finding.title).inserted }) else {
-                    continue
-                }
+                guard let advice = finding.advice else { continue }
+                let isNew = self.metrics.loggedAdvice.withLock { $0.insert(finding.title).inserted }
+                guard isNew else { continue }
                 self.logger.notice(
                     "\(finding.title). \(finding.detail) \(finding.remedy)",
                     metadata: [LogKey.reason.rawValue: "to silence this: silencedAdvice = [.\(advice.rawValue)]"]

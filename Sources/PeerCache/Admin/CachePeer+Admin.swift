@@ -12,7 +12,8 @@ extension CachePeer {
     func withAdmin(_ body: () async throws -> Void) async throws {
         // If the event loops have been shut down, the port cannot be opened. Run `body` anyway, so that `body` reports the error.
         guard let settings = configuration.admin, await configuration.eventLoopGroup.next().perform({}) else {
-            return try await body()
+            try await body()
+            return
         }
         let server = AdminServer(source: PeerAdminSource(peer: self), token: settings.token)
         do {
@@ -97,7 +98,11 @@ struct StatusServer: Plugin {
     func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .status = message.request else { return false }
         callers.start(message.reply) { [reply = message.reply] in
-            reply.send(json().map { .body(ByteBuffer(bytes: $0)) } ?? .rejected(.shuttingDown))
+            guard let bytes = json() else {
+                reply.send(.rejected(.shuttingDown))
+                return
+            }
+            reply.send(.body(ByteBuffer(bytes: bytes)))
         }
         return true
     }

@@ -15,6 +15,7 @@ final class ClusterCollector: Sendable {
     }
 
     private let state = Lock(State())
+    private static let refreshNanoseconds: Int64 = 1_000_000_000
     private static let requestTimeout = RequestTimeout(.milliseconds(800))
     /// The maximum number of concurrent status requests. It bounds memory, because each response can be up to 256 KiB.
     private static let concurrentRequestsMax = 64
@@ -33,19 +34,24 @@ final class ClusterCollector: Sendable {
         await withCheckedContinuation { continuation in
             let now = ClusterClock.monotonicNanoseconds
             let (fresh, isFirstWaiter): (ClusterStatus?, Bool) = state.withLock { state in
-                if let latest = state.latest, now - latest.nanoseconds < 1_000_000_000 {
+                if let latest = state.latest, now - latest.nanoseconds < Self.refreshNanoseconds {
                     return (latest.status, false)
                 }
                 state.waiting.append(continuation)
                 return (nil, state.waiting.count == 1)
             }
             if let fresh {
-                return continuation.resume(returning: fresh)
+                continuation.resume(returning: fresh)
+                return
             }
             guard isFirstWaiter else { return }
-            let started = cluster.tasks.start { self.resumeWaiters(self.status(await self.collect(), local)) }
-            if started == nil {
-                resumeWaiters(status([:], local))
+
+            let task = cluster.tasks.start {
+                let statuses = await self.collect()
+                self.resumeWaiters(self.combine(statuses, local: local))
+            }
+            if task == nil {
+                resumeWaiters(combine([:], local: local))
             }
         }
     }
@@ -81,18 +87,22 @@ final class ClusterCollector: Sendable {
     }
 
     private func fetchStatus(_ peer: PeerID) async -> PeerStatus? {
-        guard case .body(let body) = await cluster.call(peer, Message(.status), timeout: Self.requestTimeout),
-            let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(body.readableBytesView))
-        else { return nil }
-        return status.bounded
+        let response = await cluster.call(peer, Message(.status), timeout: Self.requestTimeout)
+        guard case .body(let body) = response else { return nil }
+        let status = try? JSONDecoder().decode(PeerStatus.self, from: Data(body.readableBytesView))
+        return status?.bounded
     }
 
-    private func status(_ statuses: [PeerID: PeerStatus], _ localStatus: () -> PeerStatus) -> ClusterStatus {
+    /// Combines the member list with the statuses that the members have reported.
+    private func combine(_ statuses: [PeerID: PeerStatus], local localStatus: () -> PeerStatus) -> ClusterStatus {
         let routing = cluster.routing
         let owned = routing.placement.ownedSlotCounts
         let now = cluster.milliseconds
         func seconds(since clock: UInt64) -> Int? {
-            clock == 0 ? nil : Int(clamping: (now - min(now, Stamp(clock: clock, origin: 0).milliseconds)) / 1000)
+            guard clock != 0 else { return nil }
+            let then = HybridLogicalClock.milliseconds(of: clock)
+            let elapsedMilliseconds = now - min(now, then)
+            return Int(clamping: elapsedMilliseconds / 1000)
         }
         let members = (routing.view?.members ?? []).compactMap { member -> ClusterStatus.Member? in
             let departedSeconds = member.status.isPresent ? nil : seconds(since: member.since) ?? .max

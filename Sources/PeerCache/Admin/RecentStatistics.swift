@@ -31,7 +31,9 @@ final class RecentStatistics: Sendable {
         /// Returns each cache's activity between `earlier` and this sample. If a cache is missing from `earlier`, its totals are used.
         func deltas(since earlier: Sample?) -> [CacheSample] {
             let before = earlier?.caches ?? []
-            return caches.enumerated().map { index, totals in totals.since(index < before.count ? before[index] : nil) }
+            return caches.enumerated().map { index, totals in
+                totals.since(index < before.count ? before[index] : nil)
+            }
         }
     }
 
@@ -47,6 +49,33 @@ final class RecentStatistics: Sendable {
         var digest: (value: UInt64, since: Int64)?
         var cachedJSON: (bytes: [UInt8], nanoseconds: Int64)?
 
+        /// Extends the trends, and notes whose loads are failing, from the activity between two consecutive samples.
+        mutating func trackActivity(from last: Sample, to sample: Sample) {
+            let deltas = sample.deltas(since: last)
+            readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
+            loadTrend.append(deltas.reduce(0) { $0 + $1.loads })
+            readTrend = readTrend.suffix(PeerStatus.trendMax)
+            loadTrend = loadTrend.suffix(PeerStatus.trendMax)
+
+            for (index, delta) in deltas.enumerated() where delta.loads > 0 {
+                if delta.loadErrors == 0 {
+                    failingSince[index] = nil
+                } else if failingSince[index] == nil {
+                    failingSince[index] = last.nanoseconds
+                }
+            }
+        }
+
+        mutating func trackSlowCaches(from first: Sample, to sample: Sample) {
+            for (index, delta) in sample.deltas(since: first).enumerated() {
+                if !delta.isSlowerThanLoader {
+                    slowerThanLoaderSince[index] = nil
+                } else if slowerThanLoaderSince[index] == nil {
+                    slowerThanLoaderSince[index] = sample.nanoseconds
+                }
+            }
+        }
+
         mutating func trackDigest(_ value: UInt64, at now: Int64) {
             if digest?.value != value {
                 digest = (value, now)
@@ -55,7 +84,11 @@ final class RecentStatistics: Sendable {
     }
 
     private let state = Lock(State())
+    /// Seven samples span a minute.
     private static let samplesMax = 7
+    private static let jsonLifetimeNanoseconds: Int64 = 1_000_000_000
+    private static let hotKeysMax = 20
+    private static let naturalLogOfTwo = 0.693_147
     private let configuration: CachePeerConfiguration
     private let hotKeys: HotKeys
     private let redisPorts: RedisPortMonitor
@@ -72,9 +105,10 @@ final class RecentStatistics: Sendable {
         let before = state.withLock { $0.samples.first }
         let deltas = now.deltas(since: before)
         let reads = deltas.reduce(0.0) { $0 + Double($1.readCount) }
+        let misses = deltas.reduce(0.0) { $0 + Double(max($1.loads, $1.misses)) }
         return HitRatios(
             reads: reads,
-            hits: reads - deltas.reduce(0.0) { $0 + Double(max($1.loadCount, $1.missCount)) },
+            hits: reads - misses,
             lost: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? 0),
             gained: now.missRatioEstimate.gainedByDouble - (before?.missRatioEstimate.gainedByDouble ?? 0)
         )
@@ -87,20 +121,10 @@ final class RecentStatistics: Sendable {
             state.startedAt = state.startedAt ?? sample.nanoseconds
             state.trackDigest(stats.routing.digest, at: sample.nanoseconds)
             if let last = state.samples.last {
-                let deltas = sample.deltas(since: last)
-                state.readTrend.append(deltas.reduce(0) { $0 + $1.readCount })
-                state.loadTrend.append(deltas.reduce(0) { $0 + $1.loadCount })
-                state.readTrend = state.readTrend.suffix(PeerStatus.trendMax)
-                state.loadTrend = state.loadTrend.suffix(PeerStatus.trendMax)
-                for (index, delta) in deltas.enumerated() where delta.loadCount > 0 {
-                    state.failingSince[index] = delta.loadErrorCount == 0 ? nil : state.failingSince[index] ?? last.nanoseconds
-                }
+                state.trackActivity(from: last, to: sample)
             }
             if let first = state.samples.first {
-                for (index, delta) in sample.deltas(since: first).enumerated() {
-                    state.slowerThanLoaderSince[index] =
-                        delta.isSlowerThanLoader ? state.slowerThanLoaderSince[index] ?? sample.nanoseconds : nil
-                }
+                state.trackSlowCaches(from: first, to: sample)
             }
             state.samples.append(sample)
             if state.samples.count > Self.samplesMax {
@@ -112,7 +136,7 @@ final class RecentStatistics: Sendable {
     /// Returns this peer's status as JSON. The result is cached for one second and shared by all callers.
     func json(_ stats: @autoclosure () -> PeerStatistics) -> [UInt8]? {
         let now = ClusterClock.monotonicNanoseconds
-        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < 1_000_000_000 {
+        if let cached = state.withLock({ $0.cachedJSON }), now - cached.nanoseconds < Self.jsonLifetimeNanoseconds {
             return cached.bytes
         }
         var status = status(stats())
@@ -139,7 +163,10 @@ final class RecentStatistics: Sendable {
             return state
         }
         let before = history.samples.first
-        let window = max(1, Double(now.nanoseconds - (before?.nanoseconds ?? now.nanoseconds)) / 1_000_000_000)
+        // Without an earlier sample, all differences are zero.
+        let baseline = before ?? now
+        let window = max(1, Double(now.nanoseconds - baseline.nanoseconds) / 1_000_000_000)
+        let loopDelays = zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }
         let record = routing.view?.member(routing.me)?.record
         let memory = stats.memory
         let slots = stats.slots
@@ -152,9 +179,7 @@ final class RecentStatistics: Sendable {
                 slowerThanLoaderSeconds: history.slowerThanLoaderSince[index].map { seconds(since: $0) }
             )
         }
-        let selected =
-            caches.count <= PeerStatus.cachesMax
-            ? caches : Array(caches.sorted { ($1.readCount, $0.name) < ($0.readCount, $1.name) }.prefix(PeerStatus.cachesMax))
+        let selected = Self.mostRead(caches)
         return PeerStatus(
             id: routing.me.description,
             name: configuration.identity.name,
@@ -180,27 +205,38 @@ final class RecentStatistics: Sendable {
             residentBytes: ProcessStatistics.currentResidentBytes,
             window: window,
             processor: before.map { (now.cpuSeconds - $0.cpuSeconds) / window },
-            loopDelay: zip(now.loopDelays, before?.loopDelays ?? []).map { $0 &- $1 }.quantile(0.99, .delays).map { $0 / 1_000_000 },
-            evictions: UInt64(max(0, now.evictions - (before?.evictions ?? now.evictions))),
+            loopDelay: loopDelays.quantile(0.99, .delays).map { nanoseconds in nanoseconds / 1_000_000 },
+            evictions: UInt64(max(0, now.evictions - baseline.evictions)),
             caches: selected,
             cachesLeftOut: caches.count - selected.count,
             hotKeys: topKeys(stats, window: window),
             readTrend: history.readTrend,
             loadTrend: history.loadTrend,
-            hitsLostByHalf: now.missRatioEstimate.lostByHalf - (before?.missRatioEstimate.lostByHalf ?? now.missRatioEstimate.lostByHalf),
-            hitsGainedByDouble: now.missRatioEstimate.gainedByDouble
-                - (before?.missRatioEstimate.gainedByDouble ?? now.missRatioEstimate.gainedByDouble),
+            hitsLostByHalf: now.missRatioEstimate.lostByHalf - baseline.missRatioEstimate.lostByHalf,
+            hitsGainedByDouble: now.missRatioEstimate.gainedByDouble - baseline.missRatioEstimate.gainedByDouble,
             unconfirmedRemovals: stats.pendingRemovals,
             settings: PeerStatus.Settings(configuration),
             redisClients: redisPorts.recent
         )
     }
 
+    /// Returns all caches if a status has room for them, and otherwise those with the most reads.
+    private static func mostRead(_ caches: [PeerStatus.Cache]) -> [PeerStatus.Cache] {
+        guard caches.count > PeerStatus.cachesMax else { return caches }
+        let sorted = caches.sorted { first, second in
+            if first.readCount != second.readCount {
+                return first.readCount > second.readCount
+            }
+            return first.name < second.name
+        }
+        return Array(sorted.prefix(PeerStatus.cachesMax))
+    }
+
     private func topKeys(_ stats: PeerStatistics, window: Double) -> [PeerStatus.HotKey] {
         // A hot key's count halves every 30 s. At a steady rate, the count therefore equals the number of reads in 43.3 s (30 s / ln 2).
         // Dividing by that period gives reads per second. The period is shorter if the peer has only just started.
-        let seconds = min(window, HotKeys.halfLifeSeconds / 0.693_147)
-        return hotKeys.top(20).compactMap { key, fraction, reads in
+        let seconds = min(window, HotKeys.halfLifeSeconds / Self.naturalLogOfTwo)
+        return hotKeys.top(Self.hotKeysMax).compactMap { key, fraction, reads in
             guard let cache = stats.caches.first(where: { $0.index == key.cache }), !cache.descriptor.keysAreSecret else { return nil }
             return PeerStatus.HotKey(
                 cache: cache.name,
@@ -211,9 +247,18 @@ final class RecentStatistics: Sendable {
         }
     }
 
+    // MARK: Formatting keys
+
+    private static let keyCharactersMax = 64
+    private static let keyBytesMax = 32
+    /// Eight random bytes are rarely below this number, so a smaller value is probably an integer key.
+    private static let plausibleIntegerLimit: UInt64 = 1 << 48
+    private static let uuidByteCount = 16
+    private static let uuidGroups = [0..<4, 4..<6, 6..<8, 8..<10, 10..<16]
+
     /// Formats a key for display. Uses the cache's key type if it is known, and otherwise guesses the type from the bytes.
     static func describe(key bytes: [UInt8], of types: CacheTypes) -> String {
-        let number = bytes.count == 8 ? bytes.reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
+        let number = bytes.withUnsafeBytes { UInt64(keyBytes: $0) }
         if types.key == "Swift.Int", let number {
             return "\(Int64(bitPattern: number))"
         }
@@ -221,78 +266,35 @@ final class RecentStatistics: Sendable {
             return "\(number)"
         }
         if let text = String(validating: bytes, as: UTF8.self), text.isPrintable {
-            let shown = text.unicodeScalars.map { $0.value < 0x20 ? $0.escaped(asASCII: true) : String($0) }.joined()
-            return shown.count > 64 ? shown.prefix(63) + "…" : shown
+            return describe(text: text)
         }
-        if let number, number < 1 << 48 {
+        if let number, number < plausibleIntegerLimit {
             return "\(number)"
         }
-        let digits = bytes.prefix(32).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
-        if bytes.count == 16 {
-            return [digits[0..<4], digits[4..<6], digits[6..<8], digits[8..<10], digits[10..<16]].map { $0.joined() }.joined(separator: "-")
-        }
-        return "0x" + digits.joined() + (bytes.count > 32 ? "…" : "")
-    }
-}
-
-/// A sample of one cache's counters and latency histograms.
-private struct CacheSample: Sendable {
-    static let counters: [CacheCounter] = [
-        .nearHits, .ownHits, .peerHits, .missedUntold, .loads, .loadErrors, .loadsRefused, .sets, .removes,
-    ]
-    var counts: [UInt64]
-    var readHistogram: [UInt64]
-    var loadHistogram: [UInt64]
-    var evictions: UInt64
-    /// The total duration of the reads that missed the near cache, and the total duration of the loader calls.
-    var readNanoseconds: UInt64
-    var loadNanoseconds: UInt64
-
-    init(_ cache: UntypedCache) {
-        counts = Self.counters.map(cache.statistics.counters.value)
-        counts[3] = cache.statistics.counters.misses
-        evictions = UInt64(max(0, cache.entries.store.evictions(of: cache.index)))
-        let gets = cache.statistics.metrics.operations.reading(.get)
-        let loads = cache.statistics.metrics.loadDuration.durations.reading(.all)
-        readHistogram = gets.counts
-        readNanoseconds = gets.nanoseconds
-        loadHistogram = loads.counts
-        loadNanoseconds = loads.nanoseconds
+        return describe(binary: bytes)
     }
 
-    func since(_ before: CacheSample?) -> CacheSample {
-        guard let before else { return self }
-        var delta = self
-        for index in counts.indices {
-            delta.counts[index] &-= before.counts[index]
-        }
-        for index in readHistogram.indices {
-            delta.readHistogram[index] &-= before.readHistogram[index]
-        }
-        for index in loadHistogram.indices {
-            delta.loadHistogram[index] &-= before.loadHistogram[index]
-        }
-        delta.evictions &-= before.evictions
-        delta.readNanoseconds &-= before.readNanoseconds
-        delta.loadNanoseconds &-= before.loadNanoseconds
-        return delta
+    /// Escapes control characters, and truncates a long text.
+    private static func describe(text: String) -> String {
+        let escaped = text.unicodeScalars.map { $0 < " " ? $0.escaped(asASCII: true) : String($0) }.joined()
+        guard escaped.count > keyCharactersMax else { return escaped }
+        return escaped.prefix(keyCharactersMax - 1) + "…"
     }
 
-    var readCount: UInt64 { counts[0] + counts[1] + counts[2] + counts[3] }
-    var missCount: UInt64 { counts[3] }
-    var loadCount: UInt64 { counts[4] }
-    var loadErrorCount: UInt64 { counts[5] }
-
-    var isSlowerThanLoader: Bool {
-        readCount > 0 && loadCount > 0
-            && PeerStatus.Cache.Costs.isUseless(
-                read: Double(readNanoseconds) / Double(readCount),
-                load: Double(loadNanoseconds) / Double(loadCount)
-            )
+    /// Formats bytes as a UUID if they have its length, and otherwise as a hexadecimal number.
+    private static func describe(binary bytes: [UInt8]) -> String {
+        if bytes.count == uuidByteCount {
+            return uuidGroups.map { bytes[$0].hexadecimalDigits }.joined(separator: "-")
+        }
+        let ellipsis = bytes.count > keyBytesMax ? "…" : ""
+        return "0x" + bytes.prefix(keyBytesMax).hexadecimalDigits + ellipsis
     }
 }
 
 extension PeerStatus.Cache {
+    /// How long reads must have been slower than loads before a cache is reported as useless.
+    private static let uselessAfterSeconds = 600
+
     /// - Parameters:
     ///   - totals: The cache's totals since the peer started.
     ///   - failingSeconds: How long loads have been failing, if known.
@@ -305,42 +307,52 @@ extension PeerStatus.Cache {
         slowerThanLoaderSeconds: Int?
     ) {
         let delta = totals.since(before)
-        let counts = delta.counts
         let usage = cache.entries.store.usage(of: cache.index)
         let options = cache.descriptor.options
+        let hasLoader = cache.descriptor.loader != nil || totals.loads > 0
+        let looksCacheOnly = cache.descriptor.keysAreSecret || options.ackedBy > 1
+
+        var failure: PeerStatus.LoadFailure?
+        if delta.loadErrors > 0, let error = cache.statistics.metrics.loadError.withLock({ $0 }) {
+            failure = PeerStatus.LoadFailure(error, cache, seconds: failingSeconds ?? 0)
+        }
+
+        let canServeStale = options.staleFor > .zero && cache.descriptor.loader != nil
+        let softTimeout = canServeStale ? options.softTimeout : nil
+        let isUseless = (slowerThanLoaderSeconds ?? 0) >= Self.uselessAfterSeconds
+        let costs = Costs(
+            readSeconds: Double(delta.readNanoseconds) / 1e9,
+            loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+            isUseless: delta.readCount == 0 ? nil : isUseless,
+            softMilliseconds: softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 }
+        )
+
         self.init(
             name: cache.name,
             isStrict: options.quorumSizes != nil,
             copies: options.copies,
-            near: counts[0],
-            own: counts[1],
-            peer: counts[2],
-            misses: counts[3],
-            loads: counts[4],
-            loadErrors: counts[5],
-            refused: counts[6],
-            writes: counts[7] + counts[8],
+            near: delta.nearHits,
+            own: delta.ownHits,
+            peer: delta.peerHits,
+            misses: delta.misses,
+            loads: delta.loads,
+            loadErrors: delta.loadErrors,
+            refused: delta.loadsRefused,
+            writes: delta.sets + delta.removes,
             reads: delta.readHistogram,
             loaders: delta.loadHistogram,
             entries: usage.entries,
             bytes: usage.bytes,
             evictions: delta.evictions,
-            isIrreplaceable: cache.descriptor.loader == nil && totals.loadCount == 0
-                && (cache.descriptor.keysAreSecret || options.ackedBy > 1),
+            isIrreplaceable: !hasLoader && looksCacheOnly,
             keysAreSecret: cache.descriptor.keysAreSecret,
-            failure: delta.loadErrorCount == 0
-                ? nil : cache.statistics.metrics.loadError.withLock { $0 }.map { .init($0, cache, seconds: failingSeconds ?? 0) },
-            costs: .init(
-                readSeconds: Double(delta.readNanoseconds) / 1e9,
-                loadSeconds: Double(delta.loadNanoseconds) / 1e9,
-                isUseless: delta.readCount == 0 ? nil : (slowerThanLoaderSeconds ?? 0) >= 600,
-                softMilliseconds: options.staleFor > .zero && cache.descriptor.loader != nil
-                    ? options.softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 } : nil
-            ),
-            hasLoader: cache.descriptor.loader != nil || totals.loadCount > 0
+            failure: failure,
+            costs: costs,
+            hasLoader: hasLoader
         )
-        audit = cache.auditor.map { $0.summary(now: cache.cluster.milliseconds) }.map {
-            PeerStatus.Audit(checked: $0.checked, stale: $0.stale, oldestSeconds: Int(clamping: $0.oldestMilliseconds / 1000))
+        if let summary = cache.auditor?.summary(now: cache.cluster.milliseconds) {
+            let oldestSeconds = Int(clamping: summary.oldestMilliseconds / 1000)
+            audit = PeerStatus.Audit(checked: summary.checked, stale: summary.stale, oldestSeconds: oldestSeconds)
         }
     }
 }
@@ -373,9 +385,12 @@ extension PeerStatus.Region {
 }
 
 extension PeerStatus.Settings {
+    /// The length of 128 bits in Base64.
+    private static let secretBytesMin = 22
+
     fileprivate init(_ configuration: CachePeerConfiguration) {
         if case .sharedSecret(let secret, _) = configuration.security?.kind {
-            self.init(hasShortSecret: secret.utf8.count < 22)
+            self.init(hasShortSecret: secret.utf8.count < Self.secretBytesMin)
         } else {
             self.init(hasShortSecret: nil)
         }

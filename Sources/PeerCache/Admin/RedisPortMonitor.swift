@@ -21,14 +21,16 @@ package struct RedisPortCounters: Sendable {
 /// Samples the counters of a peer's open Redis ports for the admin page.
 final class RedisPortMonitor: Sendable {
     private struct Port {
+        /// Seven samples span a minute.
+        static let samplesMax = 7
+
         let read: @Sendable () -> RedisPortCounters
         /// The samples, oldest first and ten seconds apart.
         var samples: [(counters: RedisPortCounters, nanoseconds: Int64)] = []
 
         mutating func sample() {
             samples.append((read(), ClusterClock.monotonicNanoseconds))
-            // Seven samples span a minute.
-            if samples.count > 7 {
+            if samples.count > Self.samplesMax {
                 samples.removeFirst()
             }
         }

@@ -1,6 +1,15 @@
 internal import PeerCacheEngine
 
 extension CachePeer {
+    /// A cached entry that differed from the data source when it was first compared.
+    private struct SuspectEntry {
+        /// The cache whose loader has read the data source.
+        let source: UntypedCache
+        let key: HashedKey
+        let entry: AuditedEntry
+        let loaded: AuditedEntry
+    }
+
     /// Compares all entries that the peers own with the data source, for `PeerCacheTesting`. It skips caches that have no loader on any of
     /// the peers.
     /// - Returns: The number of entries that were compared, and a description of each stale entry.
@@ -10,29 +19,41 @@ extension CachePeer {
         }
         let caches = peers.flatMap(\.engine.caches.all)
         var checked = 0
-        var suspects: [(cache: UntypedCache, key: HashedKey, entry: AuditedEntry, loaded: AuditedEntry)] = []
+        var suspects: [SuspectEntry] = []
         for owner in caches {
-            guard let source = ([owner] + caches).first(where: { $0.name == owner.name && $0.descriptor.loader != nil }) else { continue }
-            for key in owner.entries.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.descriptor.key) {
+            // Prefer the owner's own loader.
+            let candidates = [owner] + caches
+            guard let source = candidates.first(where: { $0.name == owner.name && $0.descriptor.loader != nil }) else { continue }
+
+            let keys = owner.entries.store.cachedKeys(of: owner.index, hashes: 0...UInt32.max).map(owner.descriptor.key)
+            for key in keys {
                 guard let entry = await owner.comparer.ownedEntry(key) else { continue }
                 checked += 1
-                guard let loaded = try await PeerCacheError.converting({ try await source.comparer.readSource(key) }) else { continue }
-                if source.comparer.differs(entry, from: loaded) {
-                    suspects.append((source, key, entry, loaded))
+                let loaded = try await PeerCacheError.converting { try await source.comparer.readSource(key) }
+                if let loaded, source.comparer.differs(entry, from: loaded) {
+                    suspects.append(SuspectEntry(source: source, key: key, entry: entry, loaded: loaded))
                 }
             }
         }
+        return (checked, try await describeStaleEntries(among: suspects))
+    }
+
+    /// Compares the entries with the data source again, and returns sorted descriptions of those that are stale.
+    private static func describeStaleEntries(among suspects: [SuspectEntry]) async throws -> [String] {
+        guard !suspects.isEmpty else { return [] }
         // Wait until a value that contains the time in seconds has changed again.
-        if !suspects.isEmpty {
-            try await ClusterClock.sleep(for: .seconds(1))
-        }
+        try await ClusterClock.sleep(for: .seconds(1))
+
         var stale: [String] = []
-        for (cache, key, entry, loaded) in suspects {
-            guard try await PeerCacheError.converting({ try await cache.comparer.isStale(entry, of: key, earlier: loaded) }) else {
-                continue
+        for suspect in suspects {
+            let comparer = suspect.source.comparer
+            let isStale = try await PeerCacheError.converting {
+                try await comparer.isStale(suspect.entry, of: suspect.key, earlier: suspect.loaded)
             }
-            stale.append("\(cache.name): \(cache.comparer.describe(key))")
+            if isStale {
+                stale.append("\(suspect.source.name): \(comparer.describe(suspect.key))")
+            }
         }
-        return (checked, stale.sorted())
+        return stale.sorted()
     }
 }

@@ -25,14 +25,26 @@ struct ValueEquality {
         if left.displayStyle == .enum, left.children.isEmpty {
             return right.children.isEmpty && "\(first)" == "\(second)"
         }
-        if let first = first as? any ReflectedDictionary, let second = (second as? any ReflectedDictionary)?.erased {
-            let first = first.erased
-            return first.count == second.count
-                && first.allSatisfy { key, value in second[key].map { compare(value, $0, depth: depth + 1) } ?? false }
+        if let first = first as? any ReflectedDictionary, let second = second as? any ReflectedDictionary {
+            return compareEntries(first.erased, second.erased, depth: depth + 1)
         }
-        let children = (left.allChildren, right.allChildren)
-        return children.0.count == children.1.count
-            && zip(children.0, children.1).allSatisfy { $0.label == $1.label && compare($0.value, $1.value, depth: depth + 1) }
+        return compareChildren(left.allChildren, right.allChildren, depth: depth + 1)
+    }
+
+    private mutating func compareEntries(_ first: [AnyHashable: Any], _ second: [AnyHashable: Any], depth: Int) -> Bool {
+        guard first.count == second.count else { return false }
+        for (key, value) in first {
+            guard let other = second[key], compare(value, other, depth: depth) else { return false }
+        }
+        return true
+    }
+
+    private mutating func compareChildren(_ first: [Mirror.Child], _ second: [Mirror.Child], depth: Int) -> Bool {
+        guard first.count == second.count else { return false }
+        for (child, other) in zip(first, second) {
+            guard child.label == other.label, compare(child.value, other.value, depth: depth) else { return false }
+        }
+        return true
     }
 }
 
@@ -41,12 +53,16 @@ private protocol ReflectedDictionary {
 }
 
 extension Dictionary: ReflectedDictionary {
-    fileprivate var erased: [AnyHashable: Any] { .init(map { (AnyHashable($0.key), $0.value) }) { first, _ in first } }
+    fileprivate var erased: [AnyHashable: Any] {
+        let entries: [(AnyHashable, Any)] = map { key, value in (AnyHashable(key), value) }
+        return [AnyHashable: Any](entries) { first, _ in first }
+    }
 }
 
 extension Equatable {
     fileprivate func isEqual(to other: Any) -> Bool {
-        (other as? Self).map { $0 == self } ?? false
+        guard let other = other as? Self else { return false }
+        return other == self
     }
 }
 

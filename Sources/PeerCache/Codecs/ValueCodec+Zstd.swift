@@ -13,14 +13,17 @@ extension ValueCodec {
     ///     codec also refuses to decompress a value to more than this size.
     public func compressed(above bytesMin: Int = 512, inflatedMax: Int = 64 << 20) -> ValueCodec {
         // The source version stays uncompressed at the front, where every peer can read it.
-        let headerBytes = isVersioned ? 8 : 0
+        let headerBytes = isVersioned ? MemoryLayout<UInt64>.size : 0
         var codec = ValueCodec(
             name: name + "+zstd",
             encode: { value in
                 let bytes = try self.encode(value)
                 return Zstandard.compress(bytes, skipping: headerBytes, bytesMin: bytesMin, inflatedMax: inflatedMax) ?? bytes
             },
-            decode: { bytes in try self.decode(try Zstandard.inflate(bytes, skipping: headerBytes, inflatedMax: inflatedMax) ?? bytes) }
+            decode: { bytes in
+                let inflated = try Zstandard.inflate(bytes, skipping: headerBytes, inflatedMax: inflatedMax)
+                return try self.decode(inflated ?? bytes)
+            }
         )
         codec.isVersioned = isVersioned
         codec.compressionOffset = headerBytes
@@ -35,6 +38,7 @@ struct DecompressionError: Error {
 
 /// Wraps libzstd for the compressing codec. The first `headerBytes` bytes of a value are never compressed.
 enum Zstandard {
+    private static let compressionLevel: Int32 = 1
     /// The prefix of every compressed value. A value that happens to start with it is always compressed, so that it is not misread.
     private static let magicNumber: [UInt8] = [0x28, 0xb5, 0x2f, 0xfd]
 
@@ -48,8 +52,8 @@ enum Zstandard {
         result.writeBytes(bytes.readableBytesView.prefix(headerBytes))
         let count = body.withUnsafeBytes { body in
             result.writeWithUnsafeMutableBytes(minimumWritableBytes: ZSTD_compressBound(body.count)) { space in
-                let count = contexts.with {
-                    ZSTD_compressCCtx($0.compressing, space.baseAddress, space.count, body.baseAddress, body.count, 1)
+                let count = contexts.with { context in
+                    ZSTD_compressCCtx(context.compressing, space.baseAddress, space.count, body.baseAddress, body.count, compressionLevel)
                 }
                 return ZSTD_isError(count) == 0 ? count : 0
             }
@@ -79,7 +83,9 @@ enum Zstandard {
             result.reserveCapacity(headerBytes + Int(size))
             result.writeBytes(bytes.readableBytesView.prefix(headerBytes))
             let count = result.writeWithUnsafeMutableBytes(minimumWritableBytes: Int(size)) { space in
-                let count = contexts.with { ZSTD_decompressDCtx($0.inflating, space.baseAddress, Int(size), body.baseAddress, body.count) }
+                let count = contexts.with { context in
+                    ZSTD_decompressDCtx(context.inflating, space.baseAddress, Int(size), body.baseAddress, body.count)
+                }
                 return ZSTD_isError(count) == 0 ? count : 0
             }
             guard count == Int(size) else {
@@ -109,20 +115,20 @@ enum Zstandard {
 
         func with<Result>(_ body: (Context) -> Result) -> Result {
             let context = idle.withLock { $0.popLast() } ?? Context()
-            defer {
-                let isPooled = idle.withLock { idle in
-                    if idle.count < Self.idleMax {
-                        idle.append(context)
-                    } else {
-                        return false
-                    }
-                    return true
-                }
-                if !isPooled {
-                    context.free()
-                }
-            }
+            defer { recycle(context) }
             return body(context)
+        }
+
+        /// Returns a context to the pool, or frees it if the pool is full.
+        private func recycle(_ context: Context) {
+            let isPooled = idle.withLock { idle in
+                guard idle.count < Self.idleMax else { return false }
+                idle.append(context)
+                return true
+            }
+            if !isPooled {
+                context.free()
+            }
         }
     }
 

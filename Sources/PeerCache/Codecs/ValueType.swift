@@ -3,7 +3,11 @@ enum ValueType {
     /// Returns whether a type is a class or actor, or an optional or collection of such objects. Returns false for a structure that
     /// contains references, because even `String` and `Data` contain references.
     static func hasObjects(_ type: Any.Type) -> Bool {
-        type is AnyObject.Type || (type as? any Container.Type)?.elements.contains(where: hasObjects) ?? false
+        if type is AnyObject.Type {
+            return true
+        }
+        guard let container = type as? any Container.Type else { return false }
+        return container.elements.contains(where: hasObjects)
     }
 
     fileprivate protocol Container {

@@ -45,8 +45,8 @@ extension Metric {
             label: "code",
             source: .read { stats in
                 stats.caches.flatMap { cache in
-                    ErrorKind.operationErrors.map {
-                        MetricSample(cache.statistics.metrics.labels, "\($0)", .count(cache.statistics.errors.value($0)))
+                    ErrorKind.operationErrors.map { kind in
+                        MetricSample(cache.statistics.metrics.labels, "\(kind)", .count(cache.statistics.errors.value(kind)))
                     }
                 }
             }
@@ -73,8 +73,9 @@ extension Metric {
             label: "op",
             source: .read { stats in
                 stats.caches.flatMap { cache in
-                    CacheMetrics.Operation.allCases.map {
-                        MetricSample(cache.statistics.metrics.labels, "\($0)", .histogram(cache.statistics.metrics.operations.reading($0)))
+                    let metrics = cache.statistics.metrics
+                    return CacheMetrics.Operation.allCases.map { operation in
+                        MetricSample(metrics.labels, "\(operation)", .histogram(metrics.operations.reading(operation)))
                     }
                 }
             }
@@ -125,9 +126,11 @@ extension Metric {
             label: "memory",
             source: .read { stats in
                 guard let ratios = stats.hitRatios else { return [] }
-                return [("half", ratios.half), ("present", ratios.now), ("double", ratios.double)].map {
-                    MetricSample(stats.labels, $0, .gauge($1))
-                }
+                return [
+                    MetricSample(stats.labels, "half", .gauge(ratios.half)),
+                    MetricSample(stats.labels, "present", .gauge(ratios.now)),
+                    MetricSample(stats.labels, "double", .gauge(ratios.double)),
+                ]
             }
         ),
         gauge("store_entries", "Entries in the store") { Double($0.memory.entries) },
@@ -334,7 +337,9 @@ extension Metric {
                     let address = link.record.address.description
                     let name = link.record.name
                     let label = name.isEmpty || seen.contains(name) ? address : name
-                    return seen.insert(label).inserted ? MetricSample(stats.labels, label, read(link.traffic)) : nil
+                    let isNewLabel = seen.insert(label).inserted
+                    guard isNewLabel else { return nil }
+                    return MetricSample(stats.labels, label, read(link.traffic))
                 }
             }
         )
@@ -350,7 +355,10 @@ extension Metric {
             name: name,
             kind: kind,
             help: help,
-            source: .read { stats in stats.process.flatMap(read).map { [MetricSample(MetricLabels([]), nil, .gauge($0))] } ?? [] },
+            source: .read { stats in
+                guard let process = stats.process, let value = read(process) else { return [] }
+                return [MetricSample(MetricLabels([]), nil, .gauge(value))]
+            },
             isProcessMetric: true
         )
     }

@@ -36,8 +36,9 @@ struct Metric: Sendable {
         switch source {
         case .caches(let counters):
             stats.caches.flatMap { cache in
-                counters.map {
-                    MetricSample(cache.statistics.metrics.labels, $0.value, .count(cache.statistics.counters.value($0.counter)))
+                let statistics = cache.statistics
+                return counters.map { label, counter in
+                    MetricSample(statistics.metrics.labels, label, .count(statistics.counters.value(counter)))
                 }
             }
         case .peer(let counter):
@@ -48,6 +49,7 @@ struct Metric: Sendable {
     }
 }
 
+/// The current value of one series of a ``Metric``.
 struct MetricSample: Sendable {
     enum Value: Sendable {
         case count(UInt64)

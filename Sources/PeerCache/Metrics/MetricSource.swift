@@ -37,7 +37,9 @@ extension Metric {
             help: metric.help,
             label: metric.label,
             source: .read { stats in
-                metric.samples.map { MetricSample(stats.labels, $0.label, isCounter ? .count($0.value) : .gauge(Double($0.value))) }
+                metric.samples.map { label, value in
+                    MetricSample(stats.labels, label, isCounter ? .count(value) : .gauge(Double(value)))
+                }
             }
         )
     }

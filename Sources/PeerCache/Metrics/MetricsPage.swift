@@ -4,6 +4,10 @@ internal import PeerCacheEngine
 struct MetricsPage {
     static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
+    /// Estimates of the page's size, which avoid growing the buffer.
+    private static let bytesForPeer = 32 * 1024
+    private static let bytesPerCache = 12 * 1024
+
     private var buffer = ByteBuffer()
 
     /// Renders the page, which has about 200 lines for the peer and 100 for each cache. Takes O(samples) time.
@@ -11,7 +15,7 @@ struct MetricsPage {
         var stats = stats
         var page = MetricsPage()
         stats.process = ProcessStatistics()
-        page.buffer.reserveCapacity(32 * 1024 + stats.caches.count * 12 * 1024)
+        page.buffer.reserveCapacity(bytesForPeer + stats.caches.count * bytesPerCache)
         for metric in stats.metrics {
             page.write(metric, metric.samples(stats))
         }
@@ -27,33 +31,38 @@ struct MetricsPage {
         for sample in samples {
             var labels = sample.labels.text
             if let labelName = metric.label, let value = sample.label {
-                labels += "\(labels.isEmpty ? "" : ",")\(labelName)=\"\(MetricLabels.escaped(value))\""
+                labels = Self.appending("\(labelName)=\"\(MetricLabels.escaped(value))\"", to: labels)
             }
             switch sample.value {
             case .count(let count):
-                line(name, labels, count)
+                writeLine(name, labels: labels, count: count)
             case .nanoseconds(let count):
-                writeLine(name, labels, Double(count) / 1_000_000_000)
+                writeLine(name, labels: labels, value: Double(count) / 1_000_000_000)
             case .gauge(let value):
-                writeLine(name, labels, value)
+                writeLine(name, labels: labels, value: value)
             case .histogram(let reading):
-                write(name, labels, reading)
+                writeHistogram(name, labels: labels, reading: reading)
             }
         }
     }
 
-    private mutating func write(_ name: String, _ labels: String, _ reading: HistogramReading) {
-        let start = "\(name)_bucket{\(labels)\(labels.isEmpty ? "" : ",")le=\""
+    private static func appending(_ label: String, to labels: String) -> String {
+        labels.isEmpty ? label : "\(labels),\(label)"
+    }
+
+    private mutating func writeHistogram(_ name: String, labels: String, reading: HistogramReading) {
+        // Each bucket's line is the same up to its bound.
+        let start = "\(name)_bucket{" + Self.appending("le=\"", to: labels)
         var sum: UInt64 = 0
         for (bound, count) in zip(reading.buckets.labels, reading.counts) {
             sum &+= count
             buffer.writeString(start)
             buffer.writeString(bound)
             buffer.writeStaticString("\"} ")
-            write(sum)
+            endLine(with: sum)
         }
-        writeLine(name + "_sum", labels, Double(reading.nanoseconds) / 1_000_000_000)
-        line(name + "_count", labels, sum)
+        writeLine(name + "_sum", labels: labels, value: Double(reading.nanoseconds) / 1_000_000_000)
+        writeLine(name + "_count", labels: labels, count: sum)
     }
 
     private mutating func writeSeriesName(_ name: String, _ labels: String) {
@@ -66,21 +75,22 @@ struct MetricsPage {
         buffer.writeStaticString(" ")
     }
 
-    private mutating func writeLine(_ name: String, _ labels: String, _ value: Double) {
+    private mutating func writeLine(_ name: String, labels: String, value: Double) {
         if let whole = UInt64(exactly: value) {
-            return line(name, labels, whole)
+            writeLine(name, labels: labels, count: whole)
+            return
         }
         writeSeriesName(name, labels)
         buffer.writeString("\(value)\n")
     }
 
-    private mutating func line(_ name: String, _ labels: String, _ value: UInt64) {
+    private mutating func writeLine(_ name: String, labels: String, count: UInt64) {
         writeSeriesName(name, labels)
-        write(value)
+        endLine(with: count)
     }
 
-    private mutating func write(_ value: UInt64) {
-        buffer.writeString(String(value))
+    private mutating func endLine(with count: UInt64) {
+        buffer.writeString(String(count))
         buffer.writeStaticString("\n")
     }
 }

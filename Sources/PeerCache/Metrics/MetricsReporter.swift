@@ -4,12 +4,14 @@ internal import CoreMetrics
 /// Reports ``Metric/all`` to swift-metrics every second. A counter is reported as its increase since the last report. For a histogram, the
 /// reporter records a limited number of durations that approximate the histogram's distribution.
 final class MetricsReporter: Sendable {
+    /// Identifies a series by its metric's position and its labels.
     private struct Key: Hashable {
         let metric: Int
         let labels: String
         let label: String?
     }
 
+    /// The swift-metrics object of a series, with the totals that it has received so far.
     fileprivate enum Handler {
         case counter(Counter, reported: UInt64)
         case seconds(FloatingPointCounter, reported: UInt64)
@@ -64,9 +66,8 @@ final class MetricsReporter: Sendable {
         let samples = Self.samples(stats)
         state.withLock { state in
             for (index, metric, sample) in samples {
-                state.handlers[Key(metric: index, labels: sample.labels.text, label: sample.label)] = (
-                    makeHandler(metric, sample), state.round
-                )
+                let key = Key(metric: index, labels: sample.labels.text, label: sample.label)
+                state.handlers[key] = (makeHandler(metric, sample), state.round)
             }
         }
     }
@@ -84,27 +85,24 @@ final class MetricsReporter: Sendable {
                 entry.handler.destroy()
                 state.handlers[key] = nil
             }
-            state.timerCount = state.handlers.values.count {
-                if case .timer = $0.handler {
-                    true
-                } else {
-                    false
-                }
-            }
+            state.timerCount = state.handlers.values.count { $0.handler.isTimer }
         }
     }
 
     private func report(_ index: Int, _ metric: Metric, _ sample: MetricSample, _ state: inout State) {
         let key = Key(metric: index, labels: sample.labels.text, label: sample.label)
         var handler = state.handlers[key]?.handler ?? makeHandler(metric, sample)
-        handler.report(sample.value, durationsMax: UInt64(min(Self.durationsPerHistogramMax, Self.durationsMax / max(1, state.timerCount))))
+        let share = Self.durationsMax / max(1, state.timerCount)
+        handler.report(sample.value, durationsMax: UInt64(min(Self.durationsPerHistogramMax, share)))
         state.handlers[key] = (handler, state.round)
     }
 
     private func makeHandler(_ metric: Metric, _ sample: MetricSample) -> Handler {
-        let extraLabel = metric.label.flatMap { name in sample.label.map { (name, $0) } }
         let name = metric.fullName
-        let labels = sample.labels.pairs + (extraLabel.map { [$0] } ?? [])
+        var labels = sample.labels.pairs
+        if let labelName = metric.label, let labelValue = sample.label {
+            labels.append((labelName, labelValue))
+        }
         return switch sample.value {
         case .count:
             .counter(Counter(label: name, dimensions: labels, factory: factory), reported: 0)
@@ -119,6 +117,11 @@ final class MetricsReporter: Sendable {
 }
 
 extension MetricsReporter.Handler {
+    var isTimer: Bool {
+        guard case .timer = self else { return false }
+        return true
+    }
+
     mutating func report(_ value: MetricSample.Value, durationsMax: UInt64) {
         switch (self, value) {
         case (.counter(let counter, let reported), .count(let total)):
@@ -136,7 +139,8 @@ extension MetricsReporter.Handler {
         case (.gauge(let recorder), .gauge(let value)):
             recorder.record(value)
         case (.timer(let timer, let reported), .histogram(let reading)):
-            Self.record(zip(reported, reading.counts).map { Self.delta($0, $1) }, reading.buckets, timer, durationsMax)
+            let increases = zip(reported, reading.counts).map { Self.delta($0, $1) }
+            Self.record(increases, in: reading.buckets, on: timer, durationsMax: durationsMax)
             self = .timer(timer, reported: reading.counts)
         default:
             break  // All samples of a metric have the same kind.
@@ -150,7 +154,7 @@ extension MetricsReporter.Handler {
 
     /// Records a histogram on `timer`. Each duration is recorded as the midpoint of its bucket. If there are more than `durationsMax`
     /// durations, the counts are scaled down, but every non-empty bucket is still recorded at least once.
-    private static func record(_ increase: [UInt64], _ buckets: DurationBuckets, _ timer: Timer, _ durationsMax: UInt64) {
+    private static func record(_ increase: [UInt64], in buckets: DurationBuckets, on timer: Timer, durationsMax: UInt64) {
         let total = increase.reduce(0, &+)
         if total == 0 {
             return
@@ -158,7 +162,11 @@ extension MetricsReporter.Handler {
         for (index, count) in increase.enumerated() where count > 0 {
             let lower = index == 0 ? 0 : buckets.nanoseconds[index - 1]
             let upper = index < buckets.nanoseconds.count ? buckets.nanoseconds[index] : lower
-            let times = total <= durationsMax ? count : max(1, UInt64(Double(count) / Double(total) * Double(durationsMax)))
+            var times = count
+            if total > durationsMax {
+                let share = Double(count) / Double(total)
+                times = max(1, UInt64(share * Double(durationsMax)))
+            }
             for _ in 0..<times {
                 timer.recordNanoseconds((lower + upper) / 2)
             }

@@ -23,7 +23,12 @@ final class PeerMetrics: Sendable {
         let region = configuration.identity.region
         self.factory = factory is NOOPMetricsHandler ? nil : factory
         reporter = self.factory.map(MetricsReporter.init)
-        labels = MetricLabels([("cluster", configuration.cluster)] + (region.isEmpty ? [] : [("region", region)]))
+
+        var pairs = [("cluster", configuration.cluster)]
+        if !region.isEmpty {
+            pairs.append(("region", region))
+        }
+        labels = MetricLabels(pairs)
     }
 
     func recordSample(_ stats: PeerStatistics) {

@@ -18,7 +18,9 @@ struct CacheHosting: Plugin {
         // Observers store no values, but their writes must remove derived values. The names of the inputs need smaller batches.
         let independent = known.filter { $0.inputs.isEmpty && connection.role == .peer }
         let dependent = known.filter { !$0.inputs.isEmpty }
-        for batch in independent.slices(of: WireCaches.countMax) + dependent.slices(of: WireCaches.countMax / WireCache.inputsMax) {
+        let independentBatches = independent.slices(of: WireCaches.countMax)
+        let dependentBatches = dependent.slices(of: WireCaches.countMax / WireCache.inputsMax)
+        for batch in independentBatches + dependentBatches {
             connection.post(Message(.announceCaches, body: WireCaches.bytes(batch)))
         }
     }
@@ -61,41 +63,63 @@ struct CacheHosting: Plugin {
 
     func handle(_ event: PluginEvent) {
         guard case .connectionOpened(let connection) = event else { return }
-        // An observer may never connect to the peer that has declared a dependency, so it is told all known inputs. Observers do not pass
-        // them on, because a dependency that the application has removed would then never be forgotten.
-        let known = caches.all.filter { $0.descriptor.isAnnounced && !(isObserver && $0.descriptor.types.isHosted) }.flatMap {
-            cache -> [WireCache] in
-            guard connection.role == .observer else {
-                return [WireCache(cache)]
-            }
-            return dependencies.allInputs(of: cache.name).slices(of: WireCache.inputsMax).map { WireCache(cache, inputs: Array($0)) }
+        // Observers do not pass on what they were told, because a dependency that the application has removed would never be forgotten.
+        let announced = caches.all.filter { cache in
+            let isHearsay = isObserver && cache.descriptor.types.isHosted
+            return cache.descriptor.isAnnounced && !isHearsay
         }
-        Self.announce(known, to: connection)
+        Self.announce(announced.flatMap { announcements(of: $0, for: connection) }, to: connection)
+    }
+
+    private func announcements(of cache: UntypedCache, for connection: PeerConnection) -> [WireCache] {
+        guard connection.role == .observer else {
+            return [WireCache(cache)]
+        }
+        // An observer may never connect to the peer that has declared a dependency, so it is told all known inputs.
+        let inputs = dependencies.allInputs(of: cache.name)
+        return inputs.slices(of: WireCache.inputsMax).map { WireCache(cache, inputs: Array($0)) }
     }
 
     func handleRequest(_ message: IncomingMessage) -> Bool {
         guard case .announceCaches = message.request else { return false }
-        let announced = try? WireCaches.read(message.body)
-        for var cache in announced ?? [] {
-            let hosted = host(cache)
-            // Adopt the announced `replaces` option only for a hosted cache. A cache that this process registered must keep its own
-            // options. Otherwise a deploy that removes `replaces` would never unlink the two caches.
-            if let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty,
-                let known = cache.name.withUnsafeBytes({ caches[$0] }), known.descriptor.types.isHosted, known.name != replaced
-            {
-                links.add(known.name, replaces: replaced)
-            }
-            guard let known = cache.name.withUnsafeBytes({ caches[$0] }) else { continue }
-            caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
-            let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
-            let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
-            // Observers connect to only a few members, so members relay an observer's new caches, and all new dependencies.
-            guard !isObserver, hasNewInputs || hosted != nil && message.reply.connection.role == .observer else { continue }
-            cache.isRelayed = true
-            Self.broadcast(cache, in: known.cluster)
+        guard let announced = try? WireCaches.read(message.body) else {
+            message.reply.send(.rejected(.malformed))
+            return true
         }
-        message.reply.send(announced == nil ? .rejected(.malformed) : .ok)
+        for cache in announced {
+            handleAnnouncement(of: cache, from: message.reply.connection)
+        }
+        message.reply.send(.ok)
         return true
+    }
+
+    private func handleAnnouncement(of cache: WireCache, from connection: PeerConnection) {
+        let isNewlyHosted = host(cache) != nil
+        linkToReplacedCache(cache)
+        guard let known = registeredCache(for: cache) else { return }
+
+        caches.recordAnnouncement(of: known, ackedBy: cache.ackedBy)
+        let inputs = cache.inputs.compactMap { String(validating: $0, as: UTF8.self) }
+        let hasNewInputs = dependencies.add(known.name, dependsOn: inputs, isRelayed: cache.isRelayed)
+
+        // Observers connect to only a few members, so members relay an observer's new caches, and all new dependencies.
+        let isNewFromObserver = isNewlyHosted && connection.role == .observer
+        guard !isObserver, hasNewInputs || isNewFromObserver else { return }
+        var relayed = cache
+        relayed.isRelayed = true
+        Self.broadcast(relayed, in: known.cluster)
+    }
+
+    /// Adopts the announced `replaces` option, but only for a hosted cache. A cache that this process registered must keep its own options.
+    /// Otherwise a deploy that removes `replaces` would never unlink the two caches.
+    private func linkToReplacedCache(_ cache: WireCache) {
+        guard let replaced = String(validating: cache.replaces, as: UTF8.self), !replaced.isEmpty else { return }
+        guard let known = registeredCache(for: cache), known.descriptor.types.isHosted, known.name != replaced else { return }
+        links.add(known.name, replaces: replaced)
+    }
+
+    private func registeredCache(for cache: WireCache) -> UntypedCache? {
+        cache.name.withUnsafeBytes { caches[$0] }
     }
 }
 
@@ -106,7 +130,8 @@ extension CacheDescriptor {
 extension WireCache {
     fileprivate init(_ cache: UntypedCache, inputs: [String]? = nil) {
         let options = cache.descriptor.options
-        let replaces = cache.descriptor.types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.name) : options.replaces
+        let types = cache.descriptor.types
+        let replaces = types.isHosted ? cache.invalidator.links.nameReplaced(by: cache.name) : options.replaces
         self.init(
             name: cache.descriptor.nameBytes,
             type: cache.descriptor.typeFingerprint,
@@ -114,16 +139,19 @@ extension WireCache {
             ackedBy: options.ackedBy,
             nearMilliseconds: UInt64(options.effectiveNearFor.millisecondsRoundedUp),
             staleMilliseconds: UInt64(options.staleFor.millisecondsRoundedUp),
-            isVersioned: cache.descriptor.types.isVersioned,
-            isRelayed: cache.descriptor.types.isHosted,
+            isVersioned: types.isVersioned,
+            isRelayed: types.isHosted,
             replaces: Array((replaces ?? "").utf8)
         )
-        let inputs =
-            inputs
-            ?? (cache.descriptor.types.isHosted ? cache.derivedValues.dependencies.announcedInputs(of: cache.name) : options.inputNames)
-        self.inputs = inputs.map { Array($0.utf8) }
-        hostOptions =
-            cache.descriptor.types.isHosted
-            ? cache.descriptor.types.hostOptions : (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
+
+        let inputNames: [String]
+        if types.isHosted {
+            inputNames = inputs ?? cache.derivedValues.dependencies.announcedInputs(of: cache.name)
+            hostOptions = types.hostOptions
+        } else {
+            inputNames = inputs ?? options.inputNames
+            hostOptions = (options as? CacheOptions)?.hostOptions(in: cache.entries.store)
+        }
+        self.inputs = inputNames.map { Array($0.utf8) }
     }
 }

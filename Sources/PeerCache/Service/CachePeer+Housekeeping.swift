@@ -1,6 +1,12 @@
 internal import PeerCacheEngine
 
 extension CachePeer {
+    private static let ticksPerSecond = 10
+    private static let ticksPerSample = 10 * ticksPerSecond
+    private static let ticksPerAdvice = 600 * ticksPerSecond
+    /// How long a peer has to find other peers before it warns that it is alone.
+    private static let ticksUntilAloneWarning = 10 * ticksPerSecond
+
     /// Runs the peer's periodic work ten times a second until the task is cancelled.
     func runHousekeeping() async {
         var ticks = 0
@@ -9,28 +15,34 @@ extension CachePeer {
             _ = cluster.clock.detectSuspension()
             if cluster.clock.suspendedNanoseconds != suspended {
                 let before = exchange(&suspended, with: cluster.clock.suspendedNanoseconds)
-                let duration = suspended - before
-                // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
-                engine.coherence.near.markPossiblyStale(Slot.all)
-                engine.replicator.lease.update { $0.discardRenewals(suspendedFor: duration, now: $1) }
+                handleSuspension(nanoseconds: suspended - before)
             }
             engine.tick()
-            if ticks % 10 == 0 {
+            if ticks.isMultiple(of: Self.ticksPerSecond) {
                 report()
             }
-            if ticks % 100 == 0 {
+            if ticks.isMultiple(of: Self.ticksPerSample) {
                 metrics.recordSample(statistics)
             }
-            if ticks % 6_000 == 5_999 {
+            // Advice needs statistics, so it comes at the end of each period.
+            if (ticks + 1).isMultiple(of: Self.ticksPerAdvice) {
                 logAdvice()
             }
-            if ticks == 100 {
+            if ticks == Self.ticksUntilAloneWarning {
                 warnIfAlone()
             }
             ticks += 1
             try? await ClusterClock.sleep(for: ClusterClock.untilNextTick)
         }
         report()
+    }
+
+    private func handleSuspension(nanoseconds: Int64) {
+        // The near cache's clock stood still while the process was suspended, so its entries may be older than they appear.
+        engine.coherence.near.markPossiblyStale(Slot.all)
+        engine.replicator.lease.update { lease, now in
+            lease.discardRenewals(suspendedFor: nanoseconds, now: now)
+        }
     }
 
     /// Reports the metrics, and warns about refused loads at most once per minute.
@@ -40,15 +52,7 @@ extension CachePeer {
         for (index, cache) in engine.caches.all.enumerated() {
             let count = cache.statistics.counters.value(.loadsRefused)
             let now = ClusterClock.monotonicNanoseconds
-            let refused: UInt64? = refusedLoads.withLock { state in
-                if index >= state.counts.count {
-                    state.counts.append(0)
-                }
-                let before = exchange(&state.counts[index], with: count)
-                guard count > before, state.warnedAt.map({ now - $0 >= 60_000_000_000 }) ?? true else { return nil }
-                state.warnedAt = now
-                return count - before
-            }
+            let refused = refusedLoads.withLock { $0.record(count, ofCacheAt: index, now: now) }
             guard let refused else { continue }
             logger.warning(
                 "Loads were rejected with .overloaded because of too many running loaders or waiting callers; see `limits.loadsMax`",
@@ -75,7 +79,11 @@ extension CachePeer {
         case .custom:
             sources = "a custom discovery source"
         }
-        guard (cluster.routing.view?.members.count ?? 1) == (isObserver ? 0 : 1) else { return }
+        // An observer is not a member, so its member list does not include itself.
+        let memberCountIfAlone = isObserver ? 0 : 1
+        let memberCount = cluster.routing.view?.members.count ?? 1
+        guard memberCount == memberCountIfAlone else { return }
+
         if configuration.isInDevelopmentMode, isObserver {
             logger.warning("This observer has found no instance in development mode; start one as the same user, from the same checkout")
             return

@@ -16,7 +16,8 @@ extension CachePeer {
     private func findOrCreate(_ name: String, options: CacheOptions, types: CacheTypes, loader: ErasedLoader?) -> UntypedCache {
         var index = CacheIndex(0)
         var failure: PeerCacheError?
-        if engine.caches[name].map({ types.replaces($0.descriptor.types) }) ?? true {
+        let needsNewCache = engine.caches[name].map { types.replaces($0.descriptor.types) } ?? true
+        if needsNewCache {
             // Registering in the store may evict entries, so do it outside the registry's lock. Concurrent calls get the same index.
             do throws(PeerCacheError) {
                 index = try registerInStore(name, options, types)
@@ -24,8 +25,11 @@ extension CachePeer {
                 failure = error
             }
         }
+
         // A standalone test peer runs a strict cache as a primary-backup cache. With only one peer, both kinds give the same guarantees.
-        let votes = failure == nil && !cluster.lifecycle.isAlone ? options.quorumSizes.flatMap { voters.votes(of: $0) } : nil
+        let mayVote = failure == nil && !cluster.lifecycle.isAlone
+        let quorumSizes = mayVote ? options.quorumSizes : nil
+        let votes = quorumSizes.flatMap { voters.votes(of: $0) }
         let secret = hashKey.hashSecret(cache: name)
         let hadRenewedEntries = engine.caches[name]?.descriptor.renewsNearEntries ?? false
         let (cache, isNew) = engine.caches.register(name, types: types) { conflict in
@@ -38,20 +42,11 @@ extension CachePeer {
             )
             definition.index = index
             definition.failure = conflict ?? failure
-            guard definition.failure == nil else {
-                return engine.makeCache(definition)
+            if definition.failure == nil {
+                definition.loader = loader
+                definition.votes = votes
+                attachTierAndRegions(to: &definition, name: name, options: options)
             }
-            definition.loader = loader
-            definition.votes = votes
-            if let tier, votes == nil, options.tier != false {
-                let cacheTier = CacheTier(tier, cache: name)
-                definition.backingStore = cacheTier
-                definition.observers = [cacheTier]
-            }
-            if let regions {
-                definition.observers.append(regions)
-            }
-            definition.hasLaggingSource = regions != nil && votes == nil && options.sendsRemovalsToRegions
             return engine.makeCache(definition)
         }
         guard isNew else {
@@ -65,12 +60,38 @@ extension CachePeer {
         if hadRenewedEntries, !cache.descriptor.renewsNearEntries {
             engine.coherence.invalidateAll()
         }
+        recordRelations(of: name, options: options)
+        logSurprisingOptions(options, of: cache, types: types, loader: loader)
+        updatePlacement(for: cache, types: types)
+        return cache
+    }
+
+    private func attachTierAndRegions(to definition: inout CacheDefinition, name: String, options: CacheOptions) {
+        let isPrimaryBackup = definition.votes == nil
+        if let tier, isPrimaryBackup, options.tier != false {
+            let cacheTier = CacheTier(tier, cache: name)
+            definition.backingStore = cacheTier
+            definition.observers = [cacheTier]
+        }
+        if let regions {
+            definition.observers.append(regions)
+        }
+        definition.hasLaggingSource = regions != nil && isPrimaryBackup && options.sendsRemovalsToRegions
+    }
+
+    /// Records which cache a new cache replaces, and which caches it depends on.
+    private func recordRelations(of name: String, options: CacheOptions) {
         if let replaced = options.replaces {
             engine.links.add(name, replaces: replaced)
         }
         if !options.inputNames.isEmpty {
             engine.dependencies.add(name, dependsOn: options.inputNames)
         }
+    }
+
+    /// Logs the options that are valid, but have no effect or an effect that the user may not expect.
+    private func logSurprisingOptions(_ options: CacheOptions, of cache: UntypedCache, types: CacheTypes, loader: ErasedLoader?) {
+        let name = cache.name
         if options.audit != .off, cluster.isObserver {
             logger.warning(
                 "Cache is not audited on this peer, because an observer owns no keys; register the loader and `audit` on the members",
@@ -97,6 +118,10 @@ extension CachePeer {
                 metadata: [LogKey.cache.rawValue: "\(name)"]
             )
         }
+    }
+
+    /// Makes the placement account for a new cache, and announces the cache if this process has registered it.
+    private func updatePlacement(for cache: UntypedCache, types: CacheTypes) {
         if !types.isHosted {
             engine.updater.cachesChanged(isStrict: cache.descriptor.quorumSizes != nil)
             CacheHosting.announce(cache)
@@ -104,14 +129,16 @@ extension CachePeer {
             // Use a task, because announced caches are registered on an event loop, and the event loop must not block.
             cluster.tasks.start { [updater = engine.updater] in updater.cachesChanged(isStrict: false) }
         }
-        return cache
     }
 
     /// Whether this peer already holds the slots that the cache needs.
     private func isPlaced(_ cache: UntypedCache) -> Bool {
-        let others = engine.caches.all.filter { $0 !== cache && $0.descriptor.quorumSizes == nil }.map(\.descriptor.options.copies)
-        return others.isEmpty
-            ? cache.descriptor.options.copies == PlacementUpdater.defaultCopies : others.contains(cache.descriptor.options.copies)
+        let copies = cache.descriptor.options.copies
+        let others = engine.caches.all.filter { $0 !== cache && $0.descriptor.quorumSizes == nil }
+        if others.isEmpty {
+            return copies == PlacementUpdater.defaultCopies
+        }
+        return others.contains { $0.descriptor.options.copies == copies }
     }
 
     /// Validates the options, registers the cache in the store, and returns its index there.

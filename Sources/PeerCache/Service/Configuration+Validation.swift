@@ -13,10 +13,45 @@ struct ValidatedConfiguration {
 }
 
 extension CachePeerConfiguration {
-    static let memoryBytesMin = 2 * 1024 * 1024
+    static let memoryBytesMin = 2 * mebibyte
+
+    private static let mebibyte = 1 << 20
+    private static let gibibyte = 1 << 30
+    private static let transferRateRange = (64 * 1024)...(16 * gibibyte)
+    /// The largest cluster size that was tested.
+    private static let fullMeshMax = 1_000
+
+    /// The memory for each queue of changes that wait for the tier or for another region.
+    var outboxBytes: Int {
+        let share = min(memory.bytes / 16, 16 * Self.mebibyte)
+        return max(Self.mebibyte, share)
+    }
 
     /// Validates all settings and derives the components' configurations. An error names the property, its value and the allowed values.
     func validated(me: PeerID, ceiling: MemoryCeiling = .current()) throws(PeerCacheError) -> ValidatedConfiguration {
+        try validateCluster()
+        try validateMemory(ceiling: ceiling)
+        try validateLimits()
+        try validateIdentity()
+        try validateTimeouts()
+        try validateReplication()
+        try admin?.validate()
+        try validateRegions()
+        try validateEventLoopGroup()
+
+        let source = try discovery.source()
+        let security = try handshakeSecurity()
+        do throws(SecurityConfigurationError) {
+            return try deriveSettings(me: me, security: security, source: source)
+        } catch {
+            throw PeerCacheError(.invalidConfiguration, error.message)
+        }
+    }
+
+    // MARK: Checking the settings
+
+    /// Checks the cluster's name and this peer's addresses.
+    private func validateCluster() throws(PeerCacheError) {
         let clusterBytes = cluster.utf8.count
         try check(1...128 ~= clusterBytes, "cluster", "\(clusterBytes) bytes long", "use a name of 1...128 bytes of UTF-8")
         try check(!bind.host.isEmpty, "bind.host", "empty", "use an IP address, for example \"0.0.0.0\"")
@@ -40,6 +75,9 @@ extension CachePeerConfiguration {
             )
             try check(0...65_535 ~= advertise.port, "advertise.port", advertise.port, "use 0 (the bound port) or 1...65535")
         }
+    }
+
+    private func validateMemory(ceiling: MemoryCeiling) throws(PeerCacheError) {
         try check(
             memory.bytes >= Self.memoryBytesMin,
             "memory",
@@ -52,6 +90,9 @@ extension CachePeerConfiguration {
             describeSize(memory.bytes),
             "this process is limited to \(describeSize(ceiling.bytes)) (\(ceiling.source)); use less, and leave room for the application"
         )
+    }
+
+    private func validateLimits() throws(PeerCacheError) {
         try check(
             1...WireLimits.valueBytesCeiling ~= limits.valueBytesMax,
             "limits.valueBytesMax",
@@ -61,6 +102,10 @@ extension CachePeerConfiguration {
         try check(1...1_000_000 ~= limits.requestsPerPeerMax, "limits.requestsPerPeerMax", limits.requestsPerPeerMax, "use 1...1000000")
         try check(1...1_000_000 ~= limits.loadsMax, "limits.loadsMax", limits.loadsMax, "use 1...1000000")
         try check(0...4096 ~= limits.observersMax, "limits.observersMax", limits.observersMax, "use 0...4096")
+    }
+
+    /// Checks this peer's role and what it announces about itself.
+    private func validateIdentity() throws(PeerCacheError) {
         if role == .observer, case .none = discovery.kind {
             throw PeerCacheError(
                 .invalidConfiguration,
@@ -71,6 +116,9 @@ extension CachePeerConfiguration {
         for (name, text) in [("name", identity.name), ("zone", identity.zone), ("region", identity.region)] {
             try check(text.utf8.count <= 64, "identity.\(name)", "\(text.utf8.count) bytes long", "use at most 64 bytes of UTF-8")
         }
+    }
+
+    private func validateTimeouts() throws(PeerCacheError) {
         try check(
             requestTimeout >= .milliseconds(10) && requestTimeout <= .seconds(60),
             "requestTimeout",
@@ -79,10 +127,12 @@ extension CachePeerConfiguration {
         )
         try check(isolationTimeout >= .zero && isolationTimeout <= .seconds(86_400), "isolationTimeout", isolationTimeout, "use 0...24 h")
         try check(leaveGrace >= .zero && leaveGrace <= .seconds(300), "leaveGrace", leaveGrace, "use 0...300 s")
-
         try check(handOverTimeout >= .zero && handOverTimeout <= .seconds(600), "handOverTimeout", handOverTimeout, "use 0...600 s")
+    }
+
+    private func validateReplication() throws(PeerCacheError) {
         try check(
-            (64 << 10)...(16 << 30) ~= transferRate.bytes,
+            Self.transferRateRange.contains(transferRate.bytes),
             "transferRate",
             "\(transferRate.bytes) bytes",
             "use 65536 bytes...16 GiB, for example .megabytes(32)"
@@ -100,8 +150,9 @@ extension CachePeerConfiguration {
             )
         }
 
-        try admin?.validate()
-        try validateRegions()
+    }
+
+    private func validateEventLoopGroup() throws(PeerCacheError) {
         try check(
             ClientBootstrap(validatingGroup: eventLoopGroup) != nil || eventLoopGroup is any SimulatedEventLoop,
             "eventLoopGroup",
@@ -109,76 +160,104 @@ extension CachePeerConfiguration {
             "use a MultiThreadedEventLoopGroup of NIOPosix"
         )
 
-        let source = try discovery.source()
-        let security = try handshakeSecurity()
-        do throws(SecurityConfigurationError) {
-            let hashKey = try HashKey(hashKey, security: security, cluster: cluster)
-            let handshake = try HandshakeConfiguration(
-                cluster: cluster,
-                security: security,
-                me: me,
-                role: role == .observer ? .observer : .peer,
-                versions: 1...maxProtocolVersion
-            )
-            var record = MemberRecord(id: me, address: PeerAddress(host: bind.host, port: 0))
-            record.name = identity.name
-            record.zone = identity.zone
-            record.region = identity.region
-            record.weight = UInt16(identity.weight)
-            record.versionHigh = maxProtocolVersion
-            var transport = TransportConfiguration(
-                handshake: handshake,
-                settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
-                bind: PeerAddress(host: bind.host, port: UInt16(bind.port)),
-                record: record,
-                group: eventLoopGroup,
-                logger: logger
-            )
-            if case .mutualTLS(let certificate, let key, let roots, let names) = self.security?.kind {
-                transport.tls = try MutualTLS(
-                    CertificateFiles(certificate: certificate, key: key, roots: roots, names: names),
-                    logger: logger
-                )
-            }
-            transport.developmentScope = developmentScope?.fingerprint
-            transport.fallbackPortCount = fallbackPortCount
-            transport.advertisedHost = advertise?.host
-            transport.advertisedPort = advertise.flatMap { $0.port == 0 ? nil : UInt16($0.port) }
-            transport.discovery = source
-            transport.otherRegions = foreignRegions ?? Set(otherRegions.keys)
-            transport.gossip = GossipConfiguration(profile: failureDetection.profile)
-            transport.gossip.isObserver = role == .observer
-            transport.gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
-            transport.gossip.expectsOtherClustersInDiscovery = isInDevelopmentMode
-            transport.observersMax = limits.observersMax
-            // Connect to every peer, because any peer can own the key of a call. The limit is the largest cluster size that was tested.
-            transport.gossip.fullMeshMax = 1_000
+    }
 
-            let storeBytes = memory.bytes - memory.bytes / 8 - memory.bytes / 8  // One eighth is for the near cache, and one for buffers.
-            let valueBytesMax = min(limits.valueBytesMax, storeBytes / 8)
-            transport.limits.valueBytesMax = valueBytesMax
-            // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
-            transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, 1 << 20)
-            // Limit the large values in transit. Raising these limits with `memory` would only leave more values waiting.
-            transport.limits.largeBytesMax = 2 * valueBytesMax
-            transport.limits.assemblyBytesMax = 3 * valueBytesMax
-            transport.limits.requestsMax = limits.requestsPerPeerMax
-            var replica = ReplicaConfiguration()
-            replica.transferBytesPerSecond = transferRate.bytes
-            // Strict caches require `minimumPeers`. If it is nil, pass a count that is never reached, so that they never become available.
-            var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
-            voters.resetAfter = strictResetAfter
-            return ValidatedConfiguration(
-                hashKey: hashKey,
-                transport: transport,
-                storeBytes: storeBytes,
-                valueBytesMax: valueBytesMax,
-                replica: replica,
-                voters: voters
-            )
-        } catch {
-            throw PeerCacheError(.invalidConfiguration, error.message)
+    // MARK: Deriving the components' settings
+
+    private func deriveSettings(
+        me: PeerID,
+        security: HandshakeSecurity,
+        source: DiscoverySource?
+    ) throws(SecurityConfigurationError) -> ValidatedConfiguration {
+        let hashKey = try HashKey(hashKey, security: security, cluster: cluster)
+        let nearCacheBytes = memory.bytes / 8
+        let bufferBytes = memory.bytes / 8
+        let storeBytes = memory.bytes - nearCacheBytes - bufferBytes
+        let valueBytesMax = min(limits.valueBytesMax, storeBytes / 8)
+
+        var transport = try makeTransport(me: me, security: security, hashKey: hashKey)
+        transport.discovery = source
+        applyLimits(to: &transport, valueBytesMax: valueBytesMax)
+
+        var replica = ReplicaConfiguration()
+        replica.transferBytesPerSecond = transferRate.bytes
+
+        // Strict caches require `minimumPeers`. If it is nil, pass a count that is never reached, so that they never become available.
+        var voters = VoterConfiguration(minimumPeers: minimumPeers ?? .max)
+        voters.resetAfter = strictResetAfter
+
+        return ValidatedConfiguration(
+            hashKey: hashKey,
+            transport: transport,
+            storeBytes: storeBytes,
+            valueBytesMax: valueBytesMax,
+            replica: replica,
+            voters: voters
+        )
+    }
+
+    private func makeTransport(
+        me: PeerID,
+        security: HandshakeSecurity,
+        hashKey: HashKey
+    ) throws(SecurityConfigurationError) -> TransportConfiguration {
+        let handshake = try HandshakeConfiguration(
+            cluster: cluster,
+            security: security,
+            me: me,
+            role: role == .observer ? .observer : .peer,
+            versions: 1...maxProtocolVersion
+        )
+        var transport = TransportConfiguration(
+            handshake: handshake,
+            settings: SettingsFingerprint(hashKey: hashKey.fingerprint),
+            bind: PeerAddress(host: bind.host, port: UInt16(bind.port)),
+            record: makeMemberRecord(me: me),
+            group: eventLoopGroup,
+            logger: logger
+        )
+        if case .mutualTLS(let certificate, let key, let roots, let names) = self.security?.kind {
+            let files = CertificateFiles(certificate: certificate, key: key, roots: roots, names: names)
+            transport.tls = try MutualTLS(files, logger: logger)
         }
+        transport.developmentScope = developmentScope?.fingerprint
+        transport.fallbackPortCount = fallbackPortCount
+        transport.advertisedHost = advertise?.host
+        transport.advertisedPort = advertise.flatMap { $0.port == 0 ? nil : UInt16($0.port) }
+        transport.otherRegions = foreignRegions ?? Set(otherRegions.keys)
+        transport.gossip = makeGossipConfiguration()
+        return transport
+    }
+
+    private func makeMemberRecord(me: PeerID) -> MemberRecord {
+        var record = MemberRecord(id: me, address: PeerAddress(host: bind.host, port: 0))
+        record.name = identity.name
+        record.zone = identity.zone
+        record.region = identity.region
+        record.weight = UInt16(identity.weight)
+        record.versionHigh = maxProtocolVersion
+        return record
+    }
+
+    private func makeGossipConfiguration() -> GossipConfiguration {
+        var gossip = GossipConfiguration(profile: failureDetection.profile)
+        gossip.isObserver = role == .observer
+        gossip.expectsOwnAddressInDiscovery = discovery.isDNS && role == .peer
+        gossip.expectsOtherClustersInDiscovery = isInDevelopmentMode
+        // Connect to every peer, because any peer can own the key of a call.
+        gossip.fullMeshMax = Self.fullMeshMax
+        return gossip
+    }
+
+    private func applyLimits(to transport: inout TransportConfiguration, valueBytesMax: Int) {
+        transport.observersMax = limits.observersMax
+        transport.limits.valueBytesMax = valueBytesMax
+        // This limit is per connection. 1 MiB is enough for fifty callers with 10 kB values, including replication.
+        transport.limits.outboundBytesMax = max(memory.bytes / 16, 2 * valueBytesMax, Self.mebibyte)
+        // Limit the large values in transit. Raising these limits with `memory` would only leave more values waiting.
+        transport.limits.largeBytesMax = 2 * valueBytesMax
+        transport.limits.assemblyBytesMax = 3 * valueBytesMax
+        transport.limits.requestsMax = limits.requestsPerPeerMax
     }
 
     private func handshakeSecurity() throws(PeerCacheError) -> HandshakeSecurity {
@@ -209,13 +288,14 @@ extension CachePeerConfiguration {
 
     /// Formats a size for an error message. Sizes up to 16 MiB are not rounded, because they may be close to the minimum of 2 MiB.
     private func describeSize(_ bytes: some BinaryInteger) -> String {
-        if bytes > 0, bytes.isMultiple(of: 1 << 30) {
-            return "\(bytes >> 30) GiB"
+        let count = Int(clamping: bytes)
+        if count > 0, count.isMultiple(of: Self.gibibyte) {
+            return "\(count / Self.gibibyte) GiB"
         }
-        if bytes > 0, bytes.isMultiple(of: 1 << 20) {
-            return "\(bytes >> 20) MiB"
+        if count > 0, count.isMultiple(of: Self.mebibyte) {
+            return "\(count / Self.mebibyte) MiB"
         }
-        return bytes > 16 << 20 ? "about \(bytes >> 20) MiB" : "\(bytes) bytes"
+        return count > 16 * Self.mebibyte ? "about \(count / Self.mebibyte) MiB" : "\(count) bytes"
     }
 
     private func check(_ isValid: Bool, _ property: String, _ value: Any, _ allowed: String) throws(PeerCacheError) {

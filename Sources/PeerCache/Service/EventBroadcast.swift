@@ -43,7 +43,13 @@ final class EventBroadcast: Sendable {
         if let name = EventName(event) {
             counts.add(name)
         }
-        let slow = subscribers.filter { !$0.offer(event) }
+        var slow: [Subscriber] = []
+        for subscriber in subscribers {
+            let isAccepted = subscriber.offer(event)
+            if !isAccepted {
+                slow.append(subscriber)
+            }
+        }
         if slow.isEmpty {
             return
         }
@@ -66,6 +72,8 @@ final class EventBroadcast: Sendable {
 
 /// Buffers the undelivered events of one stream.
 private final class Subscriber: Sendable {
+    private typealias Reader = UnsafeContinuation<PeerEvent?, Never>
+
     private static let bufferCapacity = 1024
 
     private struct State {
@@ -73,8 +81,21 @@ private final class Subscriber: Sendable {
         var events: [PeerEvent] = []
         var first = 0
         /// The readers that are waiting for an event. There is usually at most one.
-        var readers: [UnsafeContinuation<PeerEvent?, Never>] = []
+        var readers: [Reader] = []
         var isFinished = false
+
+        /// Removes and returns the oldest undelivered event.
+        mutating func popEvent() -> PeerEvent? {
+            guard first < events.count else { return nil }
+            let event = events[first]
+            first += 1
+            // Compact the buffer once more than half of it has been read, which keeps the amortized cost per event constant.
+            if first * 2 > events.count {
+                events.removeFirst(first)
+                first = 0
+            }
+            return event
+        }
     }
 
     private let state = Lock(State())
@@ -83,7 +104,7 @@ private final class Subscriber: Sendable {
 
     /// Delivers or buffers an event. Returns false if the buffer is full.
     func offer(_ event: PeerEvent) -> Bool {
-        let (isAccepted, reader): (Bool, UnsafeContinuation<PeerEvent?, Never>?) = state.withLock { state in
+        let (isAccepted, reader): (Bool, Reader?) = state.withLock { state in
             if state.isFinished {
                 return (true, nil)
             }
@@ -102,10 +123,14 @@ private final class Subscriber: Sendable {
 
     /// Replaces the buffered events. If a reader has caught up in the meantime and is waiting, it receives the first new event.
     func replaceBuffer(with events: [PeerEvent]) {
-        let reader: UnsafeContinuation<PeerEvent?, Never>? = state.withLock { state in
+        let reader: Reader? = state.withLock { state in
             state.events = events
-            state.first = state.readers.isEmpty ? 0 : 1
-            return state.readers.isEmpty ? nil : state.readers.removeFirst()
+            guard !state.readers.isEmpty else {
+                state.first = 0
+                return nil
+            }
+            state.first = 1
+            return state.readers.removeFirst()
         }
         reader?.resume(returning: events.first)
     }
@@ -122,14 +147,7 @@ private final class Subscriber: Sendable {
     private func next() async -> PeerEvent? {
         await withUnsafeContinuation { continuation in
             let (event, hasEnded): (PeerEvent?, Bool) = state.withLock { state in
-                if state.first < state.events.count {
-                    let event = state.events[state.first]
-                    state.first += 1
-                    // Compact the buffer once more than half of it has been read, which keeps the amortized cost per event constant.
-                    if state.first * 2 > state.events.count {
-                        state.events.removeFirst(state.first)
-                        state.first = 0
-                    }
+                if let event = state.popEvent() {
                     return (event, false)
                 }
                 if !state.isFinished {

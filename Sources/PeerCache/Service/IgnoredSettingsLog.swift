@@ -23,7 +23,8 @@ final class IgnoredSettingsLog: Sendable {
         }
         let isLoaderIgnored = loader != nil && loader?.batchSize != cache.descriptor.loader?.batchSize
         guard requested != existing || isLoaderIgnored else { return }
-        guard reportedNames.withLock({ $0.insert(cache.name).inserted }) else { return }
+        let isFirstReport = reportedNames.withLock { $0.insert(cache.name).inserted }
+        guard isFirstReport else { return }
 
         var ignored = Self.differences(requested, existing)
         if isLoaderIgnored {

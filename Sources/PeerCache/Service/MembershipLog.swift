@@ -2,6 +2,9 @@ internal import PeerCacheEngine
 
 /// Logs membership events. Arrivals and departures are logged as info, problems that need attention as warnings, and the rest as debug.
 enum MembershipLog {
+    private static let listedMembersMax = 10
+    private static let recentDeathSecondsMax: UInt64 = 120
+
     static func write(_ event: MembershipEvent, _ view: () -> MembershipView?, _ clock: ClusterClock, to logger: Logger) {
         switch event {
         case .joined(let record):
@@ -32,9 +35,7 @@ enum MembershipLog {
         case .isolated:
             logger.warning(
                 "More than half of the peers are unresponsive; check that they are running and that this peer can reach them",
-                metadata: [
-                    LogKey.address.rawValue: "\(describeUnresponsive(view()?.members ?? [], nowMilliseconds: clock.reading() >> 16))"
-                ]
+                metadata: [LogKey.address.rawValue: "\(describeUnresponsive(view()?.members ?? [], clock: clock))"]
             )
         case .foreignPeer(let address, let reason):
             logger.warning(
@@ -59,19 +60,23 @@ enum MembershipLog {
 
     /// Lists up to ten members that are suspected or died in the last two minutes. The time limit is needed because the member list keeps
     /// dead members for a whole day. Members that have restarted are omitted.
-    private static func describeUnresponsive(_ members: [Member], nowMilliseconds now: UInt64) -> String {
+    private static func describeUnresponsive(_ members: [Member], clock: ClusterClock) -> String {
+        let now = HybridLogicalClock.milliseconds(of: clock.reading())
         let lost = members.withoutSuccessor.compactMap { member -> String? in
             switch member.status {
             case .suspect:
                 return "\(member.record.address) suspect"
             case .dead:
-                let seconds = (now - min(now, member.since >> 16)) / 1000
-                return seconds <= 120 ? "\(member.record.address) dead for \(seconds) s" : nil
+                let diedAt = HybridLogicalClock.milliseconds(of: member.since)
+                let seconds = (now - min(now, diedAt)) / 1000
+                return seconds <= recentDeathSecondsMax ? "\(member.record.address) dead for \(seconds) s" : nil
             case .alive, .leaving, .left:
                 return nil
             }
         }
-        return lost.prefix(10).joined(separator: ", ") + (lost.count > 10 ? " and \(lost.count - 10) more" : "")
+        let list = lost.prefix(listedMembersMax).joined(separator: ", ")
+        let omittedCount = lost.count - listedMembersMax
+        return omittedCount > 0 ? "\(list) and \(omittedCount) more" : list
     }
 
     private static func metadata(_ record: MemberRecord) -> Logger.Metadata {

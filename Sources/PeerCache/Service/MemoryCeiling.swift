@@ -28,26 +28,42 @@ struct MemoryCeiling: Equatable {
     /// often sees its own cgroup as the root, regardless of its path on the host. The caller skips those files.
     /// - Parameter groups: Lines of the form `number:controllers:path`. cgroup v2 has one line, with the number 0 and no controllers.
     private static func files(groups: String) -> [String] {
-        groups.split(separator: "\n").flatMap { line -> [String] in
-            let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard parts.count == 3 else { return [] }
-            let folder: String
-            let file: String
-            if parts[0] == "0", parts[1].isEmpty {
-                folder = "/sys/fs/cgroup"
-                file = "memory.max"
-            } else if parts[1].split(separator: ",").contains("memory") {
-                folder = "/sys/fs/cgroup/memory"
-                file = "memory.limit_in_bytes"
-            } else {
-                return []
-            }
-            let components: [String] = [folder] + parts[2].split(separator: "/").filter { $0 != ".." }.map { String($0) }
-            return (1...components.count).reversed().map { "\(components.prefix($0).joined(separator: "/"))/\(file)" }
+        groups.split(separator: "\n").flatMap(files(group:))
+    }
+
+    private static func files(group line: Substring) -> [String] {
+        let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+        guard fields.count == 3 else { return [] }
+        let number = fields[0]
+        let controllers = fields[1]
+        let path = fields[2]
+
+        let mountPoint: String
+        let file: String
+        if number == "0", controllers.isEmpty {
+            mountPoint = "/sys/fs/cgroup"
+            file = "memory.max"
+        } else if controllers.split(separator: ",").contains("memory") {
+            mountPoint = "/sys/fs/cgroup/memory"
+            file = "memory.limit_in_bytes"
+        } else {
+            return []
         }
+
+        var folder = mountPoint
+        var files = ["\(folder)/\(file)"]
+        for component in path.split(separator: "/") where component != ".." {
+            folder += "/\(component)"
+            files.append("\(folder)/\(file)")
+        }
+        return files.reversed()
     }
 
     private static func text(_ path: String) -> String? {
-        (try? SmallFile.read(path)).map { String(decoding: $0.last == 0x0A ? $0.dropLast() : $0[...], as: UTF8.self) }
+        guard var bytes = try? SmallFile.read(path) else { return nil }
+        if bytes.last == UInt8(ascii: "\n") {
+            bytes.removeLast()
+        }
+        return String(decoding: bytes, as: UTF8.self)
     }
 }

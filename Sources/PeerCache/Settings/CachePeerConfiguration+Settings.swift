@@ -52,9 +52,16 @@ extension CachePeerConfiguration {
                 )
             }
         }
-        security = certificates ?? secret.map { .sharedSecret($0, accepting: accepted.map { [$0] } ?? []) }
-        // With TLS, the secret serves only as the hash key. Without a hash key, clients could choose keys that all belong to one peer.
-        hashKey = (explicitHashKey ?? (certificates == nil ? nil : secret)).map { Array($0.utf8) }
+
+        var hashKeyText = explicitHashKey
+        if let certificates {
+            security = certificates
+            // With TLS, the secret serves only as the hash key. Without a hash key, clients could choose keys that all belong to one peer.
+            hashKeyText = explicitHashKey ?? secret
+        } else if let secret {
+            security = .sharedSecret(secret, accepting: [accepted].compactMap { $0 })
+        }
+        hashKey = hashKeyText.map { Array($0.utf8) }
     }
 }
 

@@ -43,8 +43,11 @@ enum SettingText {
 
     /// Whether one pair of quotation marks encloses the whole text, which is not the case for a list such as `"a","b"`.
     private static func isQuoted(_ text: String) -> Bool {
-        text.count > 1
-            && quotes.contains { text.first == $0.opening && text.last == $0.closing && !text.dropFirst().dropLast().contains($0.closing) }
+        guard text.count > 1 else { return false }
+        let inner = text.dropFirst().dropLast()
+        return quotes.contains { quote in
+            text.first == quote.opening && text.last == quote.closing && !inner.contains(quote.closing)
+        }
     }
 
     private static func isBlank(_ scalar: Unicode.Scalar) -> Bool {

@@ -39,9 +39,10 @@ extension Settings {
     /// first variable's value contains all later variables. An error message that quoted this value could reveal secrets.
     func checkLineEndings() throws(PeerCacheError) {
         for name in Self.names {
-            guard let text = rawText(name, isSecret: true), text.contains("\r\n") || text.contains("\r"),
-                text.split(whereSeparator: \.isNewline).dropFirst().contains(where: { $0.prefixMatch(of: /\s*[A-Z]+_\w+\s*=/) != nil })
-            else { continue }
+            guard let text = rawText(name, isSecret: true), text.contains("\r\n") || text.contains("\r") else { continue }
+            let laterLines = text.split(whereSeparator: \.isNewline).dropFirst()
+            let hasAssignment = laterLines.contains { $0.prefixMatch(of: /\s*[A-Z]+_\w+\s*=/) != nil }
+            guard hasAssignment else { continue }
             throw Self.configurationError(
                 "\(displayName(name)) contains further variables, because its file has Windows line endings (CRLF); save the file with LF"
             )
@@ -76,7 +77,9 @@ extension Settings {
         let suffix = typed.dropFirst("PEERCACHE".count)
         guard typed.count <= 64, suffix.count > 2 else { return nil }
         let distances = known.map { (variable: $0, edits: editDistance(typed, normalized($0))) }
-        if let best = distances.min(by: { $0.edits < $1.edits }), best.edits <= (suffix.count > 4 ? 2 : 1) {
+        // Two edits could turn a short name into an unrelated one.
+        let editsMax = suffix.count > 4 ? 2 : 1
+        if let best = distances.min(by: { $0.edits < $1.edits }), best.edits <= editsMax {
             return best.variable
         }
         return known.first { $0.hasSuffix("_" + String(suffix)) }
@@ -88,7 +91,10 @@ extension Settings {
         for (row, character) in source.enumerated() {
             var current = [row + 1]
             for (column, other) in target.enumerated() {
-                current.append(min(previous[column] + (character == other ? 0 : 1), previous[column + 1] + 1, current[column] + 1))
+                let substitution = previous[column] + (character == other ? 0 : 1)
+                let deletion = previous[column + 1] + 1
+                let insertion = current[column] + 1
+                current.append(min(substitution, deletion, insertion))
             }
             previous = current
         }

@@ -16,26 +16,37 @@ extension Settings {
         let hasMark = text.unicodeScalars.first == SettingText.byteOrderMark
         let unmarked = hasMark ? String(text.unicodeScalars.dropFirst()) : text
         let secret = SettingText.trimmingWhitespace(byteOrderMark == .removed ? unmarked : text)
-        let problem: String? =
-            switch secret {
-            case "", String(SettingText.byteOrderMark):
-                "is empty"
-            case _ where secret.utf8.count < 16:
-                "has \(secret.utf8.count) bytes"
-            case _ where secret.contains(where: \.isWhitespace):
-                secret.contains("\0")
-                    ? "is probably UTF-16 without a byte-order mark"
-                    : secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
-            default:
-                nil
-            }
-        if let problem {
+        if let problem = Self.problem(withSecret: secret) {
             throw Self.configurationError(
                 "\(origin) \(problem); expected at least 16 bytes without white space. To generate a value, run: openssl rand -hex 32"
             )
         }
-        warnOfArtifacts(in: [byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)], at: origin)
+        let checkedText = byteOrderMark == .significant ? secret : SettingText.trimmingWhitespace(unmarked)
+        warnOfArtifacts(in: [checkedText], at: origin)
         return secret
+    }
+
+    private static let secretBytesMin = 16
+
+    /// Says what is wrong with a secret, without revealing it. Returns nil if the secret is usable.
+    private static func problem(withSecret secret: String) -> String? {
+        if secret.isEmpty || secret == String(SettingText.byteOrderMark) {
+            return "is empty"
+        }
+        if secret.utf8.count < secretBytesMin {
+            return "has \(secret.utf8.count) bytes"
+        }
+        guard secret.contains(where: \.isWhitespace) else { return nil }
+        if secret.contains("\0") {
+            return "is probably UTF-16 without a byte-order mark"
+        }
+        return secret.contains(where: \.isNewline) ? "has several lines" : "has white space in it"
+    }
+
+    private static func looksLikePath(_ text: String) -> Bool {
+        let hasPathPrefix = ["/", "./", "../", "~/"].contains { text.hasPrefix($0) }
+        let mayBeBase64 = text.contains { $0 == "+" || $0 == "=" }
+        return hasPathPrefix && !mayBeBase64
     }
 
     /// Returns the text of a secret, and a description of its source for messages.
@@ -51,10 +62,10 @@ extension Settings {
         } catch {
             let advice = "the file cannot be read (\(error)); expected the path of a readable file"
             // The user may have given the secret itself instead of a path, so print the value only if it looks like a path.
-            let isPath = ["/", "./", "../", "~/"].contains { path.hasPrefix($0) } && !path.contains { "+=".contains($0) }
-            throw isPath
-                ? invalidValueError(file, advice)
-                : Self.configurationError("\(displayName(file)): \(advice). To pass the value directly, set \(Self.variable(name)) instead")
+            if Self.looksLikePath(path) {
+                throw invalidValueError(file, advice)
+            }
+            throw Self.configurationError("\(displayName(file)): \(advice). To pass the value directly, set \(Self.variable(name)) instead")
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
             throw invalidValueError(file, "the file is not UTF-8 or UTF-16 text. To generate a value, run: openssl rand -hex 32")

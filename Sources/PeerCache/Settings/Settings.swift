@@ -28,12 +28,15 @@ package struct Settings: Sendable {
     /// Returns the value without surrounding whitespace, quotation marks or a byte-order mark, or nil if it is not set.
     package func text(_ name: String, isSecret: Bool = false) -> String? {
         guard let text = rawText(name, isSecret: isSecret).map(SettingText.cleaned) else { return nil }
-        return text.isEmpty && options?[name] == nil ? nil : text
+        let isOption = options?[name] != nil
+        return text.isEmpty && !isOption ? nil : text
     }
 
     /// The comma-separated items of the value, each cleaned like ``text(_:isSecret:)``.
     package func list(_ name: String) -> [String] {
-        (text(name) ?? "").split { $0 == "," || $0.isNewline }.map(SettingText.cleaned).filter { !$0.isEmpty }
+        guard let text = text(name) else { return [] }
+        let items = text.split { $0 == "," || $0.isNewline }
+        return items.map(SettingText.cleaned).filter { !$0.isEmpty }
     }
 
     /// Reads a name that must be identical on all peers. Stray characters cause a warning, but are kept. The running peers may all have the
@@ -83,6 +86,8 @@ package struct Settings: Sendable {
         }
     }
 
+    private static let unitSizes: [Substring: Int] = ["K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40]
+
     /// Parses a size such as `128MB`, `0.5 GiB`, `256Mi` or `268435456`. All units are multiples of 1,024.
     func bytes(_ name: String) throws(PeerCacheError) -> Int? {
         guard let text = text(name) else { return nil }
@@ -91,16 +96,17 @@ package struct Settings: Sendable {
         guard !text.contains(",") else {
             throw invalidValueError(name, "a comma is ambiguous; use a size such as 1.5GB or 1024MB")
         }
-        guard let match = text.uppercased().wholeMatch(of: /([0-9.]+(?:E\+?[0-9]+)?)\s*(?:([KMGT])I?)?(B?)/), let count = Double(match.1)
-        else {
+        let pattern = /(?<count>[0-9.]+(?:E\+?[0-9]+)?)\s*(?:(?<prefix>[KMGT])I?)?(?<byteSuffix>B?)/
+        guard let match = text.uppercased().wholeMatch(of: pattern), let count = Double(match.output.count) else {
             throw invalidValueError(name, advice)
         }
-        let shift = ["K": 10, "M": 20, "G": 30, "T": 40][match.2 ?? ""] ?? 0
+        let unit = Self.unitSizes[match.output.prefix ?? ""] ?? 1
+        let hasUnit = match.output.prefix != nil || !match.output.byteSuffix.isEmpty
         // A small number without a unit was probably meant as megabytes.
-        guard match.2 != nil || !match.3.isEmpty || count >= 1024 else {
+        guard hasUnit || count >= 1024 else {
             throw invalidValueError(name, "\(advice). A number without a unit counts as bytes")
         }
-        guard let bytes = Int(exactly: (count * Double(1 << shift)).rounded(.down)) else {
+        guard let bytes = Int(exactly: (count * Double(unit)).rounded(.down)) else {
             throw invalidValueError(name, "the size is too large; use a size such as 128MB or 2GB")
         }
         return bytes
@@ -165,14 +171,21 @@ package struct Settings: Sendable {
 
     /// Quotes a value for a message, unless it may be a URL with credentials.
     static func quoted(_ text: String) -> String {
-        text.contains("@") || text.contains("://") || text.lowercased().contains("password=") ? "(redacted)" : "\"\(text)\""
+        let mayHaveCredentials = text.contains("@") || text.contains("://") || text.lowercased().contains("password=")
+        return mayHaveCredentials ? "(redacted)" : "\"\(text)\""
     }
 
     /// Returns a setting's name for messages, such as `--secret-file (PEERCACHE_SECRET_FILE)`. If the program has no command-line options,
     /// the name is `peercache.secretFile (PEERCACHE_SECRET_FILE)`, or just the variable if it reads only the environment.
     package func displayName(_ name: String) -> String {
-        let otherName = options != nil ? Self.option(name) : hasConfigurationKeys ? "peercache.\(name)" : nil
-        return otherName.map { "\($0) (\(Self.variable(name)))" } ?? Self.variable(name)
+        let variable = Self.variable(name)
+        if options != nil {
+            return "\(Self.option(name)) (\(variable))"
+        }
+        if hasConfigurationKeys {
+            return "peercache.\(name) (\(variable))"
+        }
+        return variable
     }
 
     package static func option(_ name: String) -> String {

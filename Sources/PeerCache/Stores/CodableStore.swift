@@ -31,7 +31,9 @@ public struct CodableStore: Sendable {
 
     /// Returns the undecoded value of a key and its remaining time to live, or nil if the value is missing or has expired.
     public func entry(_ key: String) async throws -> StoredJSON? {
-        StoredJSON.isValidKey(key) ? try await cache.get(Array(key.utf8)).map { StoredJSON($0, in: cache) } : nil
+        guard StoredJSON.isValidKey(key) else { return nil }
+        guard let entry = try await cache.get(Array(key.utf8)) else { return nil }
+        return StoredJSON(entry, in: cache)
     }
 
     /// Stores a value, replacing any existing one.
@@ -64,7 +66,8 @@ public struct CodableStore: Sendable {
 
     private func write(_ key: String, _ json: ByteBuffer?, ttl: Duration?) async throws {
         guard let json, !StoredJSON.expiresImmediately(ttl) else {
-            return try await remove(key)
+            try await remove(key)
+            return
         }
         try await cache.set(Array(key.utf8), json, ttl: ttl)
     }
@@ -92,7 +95,11 @@ extension ByteCache {
     /// Stores a value if the key has none, and returns whether it had none.
     func setIfAbsent(_ key: [UInt8], _ value: ByteBuffer, ttl: Duration?) async throws -> Bool {
         try await change(key) { entry in
-            (entry != nil || StoredJSON.expiresImmediately(ttl) ? .keep : .store(value, ttl: ttl), entry == nil)
+            guard entry == nil else {
+                return (.keep, false)
+            }
+            let change: Change = StoredJSON.expiresImmediately(ttl) ? .keep : .store(value, ttl: ttl)
+            return (change, true)
         }
     }
 }

@@ -17,6 +17,7 @@ internal import NIOCore
 /// that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
 public struct SessionStore: Sendable {
     private static let markerTTLMax = Duration.seconds(600)
+    private static let idByteCount = 32
 
     private let cache: ByteCache
     private let markerFailureLog = MarkerFailureLog()
@@ -45,10 +46,8 @@ public struct SessionStore: Sendable {
     ///   - ttl: The time to live, or nil to use the store's ``ttl``.
     public func create(_ value: some Encodable, ttl: Duration? = nil) async throws -> String {
         // The system's generator is cryptographically secure on all supported platforms.
-        let id = (0..<4).map { _ in
-            let digits = String(UInt64.random(in: .min ... .max), radix: 16)
-            return String(repeating: "0", count: 16 - digits.count) + digits
-        }.joined()
+        let randomBytes = (0..<Self.idByteCount).map { _ in UInt8.random(in: .min ... .max) }
+        let id = randomBytes.hexadecimalDigits
         try await set(id, value, ttl: ttl)
         return id
     }
@@ -63,7 +62,8 @@ public struct SessionStore: Sendable {
     public func set(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws {
         let json = try StoredJSON.encode(value)
         if StoredJSON.expiresImmediately(ttl) {
-            return try await remove(id)
+            try await remove(id)
+            return
         }
         let keys = try await prepareKeys(for: id)
         let hasPlain = try await hasValue(keys.plain)
@@ -91,7 +91,10 @@ public struct SessionStore: Sendable {
 
     /// Returns a session's undecoded data and its remaining time to live, or nil if the session is missing or has expired.
     public func entry(_ id: String) async throws -> StoredJSON? {
-        StoredJSON.isValidKey(id) ? try await find(prepareKeys(for: id)).map { StoredJSON($0, in: cache) } : nil
+        guard StoredJSON.isValidKey(id) else { return nil }
+        let keys = try await prepareKeys(for: id)
+        guard let entry = try await find(keys) else { return nil }
+        return StoredJSON(entry, in: cache)
     }
 
     // MARK: Saving changes
@@ -106,7 +109,15 @@ public struct SessionStore: Sendable {
     public func update(_ id: String, _ value: some Encodable, ttl: Duration? = nil) async throws -> Bool {
         let json = try StoredJSON.encode(value)
         guard StoredJSON.isValidKey(id) else { return false }
-        let change: ByteCache.Change = StoredJSON.expiresImmediately(ttl) ? .remove : ttl.map { .store(json, ttl: $0) } ?? .replace(json)
+
+        let change: ByteCache.Change
+        if StoredJSON.expiresImmediately(ttl) {
+            change = .remove
+        } else if let ttl {
+            change = .store(json, ttl: ttl)
+        } else {
+            change = .replace(json)
+        }
         return try await applyIfPresent(change, to: prepareKeys(for: id))
     }
 
@@ -123,7 +134,10 @@ public struct SessionStore: Sendable {
         }
         // Skip the write if the session was just removed. If the marker cannot be read, throw, because writing could undo a logout.
         guard try await cache.get(keys.removalMarker) == nil else { return }
-        try await cache.change(keys.hashed) { entry in (entry == nil ? .store(json, ttl: nil) : .replace(json), ()) }
+        try await cache.change(keys.hashed) { entry in
+            let change: ByteCache.Change = entry == nil ? .store(json, ttl: nil) : .replace(json)
+            return (change, ())
+        }
     }
 
     // MARK: Logging out
@@ -198,7 +212,13 @@ public struct SessionStore: Sendable {
     /// Atomically changes the key that has the session. Returns false if neither key has it.
     private func applyIfPresent(_ change: ByteCache.Change, to keys: SessionKeys) async throws -> Bool {
         for key in keys.searchOrder {
-            if try await cache.change(key, { entry in (entry == nil ? .keep : change, entry != nil) }) {
+            let isPresent = try await cache.change(key) { entry in
+                guard entry != nil else {
+                    return (.keep, false)
+                }
+                return (change, true)
+            }
+            if isPresent {
                 return true
             }
         }

@@ -44,6 +44,7 @@ public struct StoredJSON: Sendable {
     }
 
     static func expiresImmediately(_ ttl: Duration?) -> Bool {
-        ttl.map { $0 <= .zero } ?? false
+        guard let ttl else { return false }
+        return ttl <= .zero
     }
 }

@@ -23,7 +23,10 @@ public final class MemoryTierStore: TierStore {
         let now = Duration.nanoseconds(ClusterClock.monotonicNanoseconds)
         return items.withLock { items in
             keys.map { key in
-                guard let item = items[key], item.expiresAt.map({ $0 > now }) ?? true else { return nil }
+                guard let item = items[key] else { return nil }
+                if let expiresAt = item.expiresAt, expiresAt <= now {
+                    return nil
+                }
                 return item.value
             }
         }

@@ -34,6 +34,10 @@ public struct TierEntry: Sendable, Hashable {
     /// The time after which the store should drop the entry, or nil if it never expires.
     public let lifetime: Duration?
 
+    /// The version is the value's stamp, which follows a one-byte header.
+    private static let versionOffset = 1
+    private static let versionByteCount = 12
+
     package init(key: [UInt8], value: [UInt8], lifetime: Duration?) {
         self.key = key
         self.value = value
@@ -45,7 +49,6 @@ public struct TierEntry: Sendable, Hashable {
 
     /// Extracts the ``version`` from an entry's value, for stores that do not keep it separately.
     public static func version(of value: [UInt8]) -> String {
-        let digits = Array("0123456789abcdef".utf8)
-        return String(decoding: value.dropFirst().prefix(12).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
+        value.dropFirst(versionOffset).prefix(versionByteCount).hexadecimalDigits
     }
 }

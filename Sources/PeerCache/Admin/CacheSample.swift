@@ -1,0 +1,74 @@
+internal import PeerCacheAdmin
+internal import PeerCacheEngine
+
+/// A sample of one cache's counters and latency histograms. ``RecentStatistics`` subtracts two samples to get the activity between them.
+struct CacheSample: Sendable {
+    var nearHits: UInt64
+    var ownHits: UInt64
+    var peerHits: UInt64
+    var misses: UInt64
+    var loads: UInt64
+    var loadErrors: UInt64
+    var loadsRefused: UInt64
+    var sets: UInt64
+    var removes: UInt64
+    var evictions: UInt64
+    var readHistogram: [UInt64]
+    var loadHistogram: [UInt64]
+    /// The total duration of the reads that missed the near cache.
+    var readNanoseconds: UInt64
+    /// The total duration of the loader calls.
+    var loadNanoseconds: UInt64
+
+    init(_ cache: UntypedCache) {
+        let counters = cache.statistics.counters
+        nearHits = counters.value(.nearHits)
+        ownHits = counters.value(.ownHits)
+        peerHits = counters.value(.peerHits)
+        loads = counters.value(.loads)
+        loadErrors = counters.value(.loadErrors)
+        loadsRefused = counters.value(.loadsRefused)
+        sets = counters.value(.sets)
+        removes = counters.value(.removes)
+        misses = counters.misses
+        evictions = UInt64(max(0, cache.entries.store.evictions(of: cache.index)))
+
+        let readDurations = cache.statistics.metrics.operations.reading(.get)
+        readHistogram = readDurations.counts
+        readNanoseconds = readDurations.nanoseconds
+
+        let loadDurations = cache.statistics.metrics.loadDuration.durations.reading(.all)
+        loadHistogram = loadDurations.counts
+        loadNanoseconds = loadDurations.nanoseconds
+    }
+
+    /// Returns the activity since an earlier sample, or the totals if there is none.
+    func since(_ before: CacheSample?) -> CacheSample {
+        guard let before else { return self }
+        var delta = self
+        delta.nearHits &-= before.nearHits
+        delta.ownHits &-= before.ownHits
+        delta.peerHits &-= before.peerHits
+        delta.misses &-= before.misses
+        delta.loads &-= before.loads
+        delta.loadErrors &-= before.loadErrors
+        delta.loadsRefused &-= before.loadsRefused
+        delta.sets &-= before.sets
+        delta.removes &-= before.removes
+        delta.evictions &-= before.evictions
+        delta.readHistogram = zip(readHistogram, before.readHistogram).map { $0 &- $1 }
+        delta.loadHistogram = zip(loadHistogram, before.loadHistogram).map { $0 &- $1 }
+        delta.readNanoseconds &-= before.readNanoseconds
+        delta.loadNanoseconds &-= before.loadNanoseconds
+        return delta
+    }
+
+    var readCount: UInt64 { nearHits + ownHits + peerHits + misses }
+
+    var isSlowerThanLoader: Bool {
+        guard readCount > 0, loads > 0 else { return false }
+        let meanRead = Double(readNanoseconds) / Double(readCount)
+        let meanLoad = Double(loadNanoseconds) / Double(loads)
+        return PeerStatus.Cache.Costs.isUseless(read: meanRead, load: meanLoad)
+    }
+}
