@@ -21,22 +21,6 @@ public enum MissReason: String, Sendable, Hashable, Codable, CaseIterable {
     case ownerLost = "owner_lost"
 }
 
-/// The source that served a read.
-public enum ReadSource: String, Sendable, Hashable, Codable {
-    /// This process's near cache, which holds decoded values.
-    case near
-    /// This peer's own store.
-    case own
-    /// The owner, over the network.
-    case peer
-    /// Another replica, because the owner did not respond.
-    case fallback
-    /// The loader.
-    case loaded
-    /// No source had a value, including the loader if there is one.
-    case absent
-}
-
 extension MissReason {
     init(_ miss: WireMiss) {
         self =
@@ -82,25 +66,5 @@ extension Cache {
     /// Returns why this process's last read of a key missed. Returns nil if that read was a hit or is no longer remembered.
     package func lastMiss(_ key: Key) -> MissReason? {
         untyped.statistics.history.lastMiss(untyped.descriptor.hash(key.keyBytes)).map(MissReason.init)
-    }
-}
-
-extension ReadSource {
-    init(_ source: ValueSource) {
-        self =
-            switch source {
-            case .near:
-                .near
-            case .own:
-                .own
-            case .peer:
-                .peer
-            case .fallback:
-                .fallback
-            case .loaded:
-                .loaded
-            case .absent:
-                .absent
-            }
     }
 }

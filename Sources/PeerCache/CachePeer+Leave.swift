@@ -1,0 +1,86 @@
+internal import PeerCacheEngine
+internal import PeerCacheQuorum
+
+/// The graceful shutdown, in which other peers take over this peer's keys.
+extension CachePeer {
+    /// How long a leaving peer waits for a new peer to start, if none of the current peers can take over its keys.
+    private static let successorWaitNanoseconds: Int64 = 3_000_000_000
+
+    /// Leaves the cluster so that other peers take over this peer's slots. Then finishes the requests in flight and stops the transport.
+    func leave(_ transport: PeerTransport) async {
+        cluster.lifecycle.stop(transport)
+        let others = transport.view?.placed.map(\.id).filter { $0 != cluster.me } ?? []
+        transport.leave()
+        let deadline = ClusterClock.monotonicNanoseconds &+ configuration.handOverTimeout.nanosecondsSaturating
+        try? await ClusterClock.sleep(for: configuration.leaveGrace)
+        let isHandoffComplete = await waitForHandoff(transport, others, deadline)
+
+        let areRemovalsAcknowledged = await engine.pendingRemovals.drain(within: .seconds(1))
+        if !areRemovalsAcknowledged {
+            cluster.logger.warning(
+                "Stopping with unacknowledged invalidations; stale values may be served until their TTL expires",
+                metadata: [LogKey.waiting.rawValue: "\(engine.pendingRemovals.pendingCount)"]
+            )
+        }
+        for plugin in engine.plugins.all {
+            await plugin.drain()
+        }
+        engine.cancelTasks()
+        await transport.stop()
+        let metadata: Logger.Metadata = [LogKey.peer.rawValue: "\(cluster.me)"]
+        if isHandoffComplete {
+            cluster.logger.info("Cache peer has left", metadata: metadata)
+            return
+        }
+        cluster.logger.warning(
+            "Cache peer has left without completing the handoff and lost \(unreplicatedValueCount) unreplicated values: \(causeOfFailedHandoff)",
+            metadata: metadata
+        )
+    }
+
+    private var causeOfFailedHandoff: String {
+        if Task.isCancelled {
+            return "the task that called run() was cancelled; call stop() to hand off first"
+        }
+        guard voters.pendingHandoffCount > 0, !engine.replicator.isNeededByOthers else {
+            return "`handOverTimeout` was too short"
+        }
+        return "strict caches did not get their new voters within `handOverTimeout`; check the other peers' readiness for a lost quorum"
+    }
+
+    /// The number of this peer's values in caches with `copies: 1`. In all other caches, the values have replicas on other peers.
+    private var unreplicatedValueCount: Int {
+        let unreplicated = engine.caches.all.filter { $0.descriptor.options.copies == 1 }
+        return unreplicated.reduce(0) { count, cache in count + engine.store.usage(of: cache.index).entries }
+    }
+
+    /// Waits until the successors have fetched the values that only this peer stores. Returns false if the handoff did not complete.
+    private func waitForHandoff(_ transport: PeerTransport, _ others: [PeerID], _ deadline: Int64) async -> Bool {
+        // The slots to hand off are not known until the placement excludes this peer, so check `myIndex` first.
+        func isDone() -> Bool {
+            cluster.routing.myIndex == nil && voters.pendingHandoffCount == 0 && !engine.replicator.isNeededByOthers
+        }
+        func hasSuccessor() -> Bool {
+            Self.mayHaveSuccessor(transport.view, others)
+        }
+        while !isDone(), !Task.isCancelled, ClusterClock.monotonicNanoseconds < deadline {
+            if hasSuccessor() {
+                await cluster.changes.wait(until: deadline) { isDone() || !hasSuccessor() }
+            } else {
+                let successorDeadline = min(deadline, ClusterClock.monotonicNanoseconds + Self.successorWaitNanoseconds)
+                guard await cluster.changes.wait(until: successorDeadline, for: { isDone() || hasSuccessor() }) else { break }
+            }
+        }
+        return isDone() || !hasSuccessor()
+    }
+
+    /// Returns whether any peer might still fetch this leaving peer's data. Members that were declared dead count, because they may return.
+    /// - Parameter others: The other peers that held slots when this peer began to leave.
+    static func mayHaveSuccessor(_ view: MembershipView?, _ others: [PeerID]) -> Bool {
+        guard let view, !view.placed.contains(where: { $0.id != view.me }) else { return true }
+        return others.contains { peer in
+            guard let status = view.member(peer)?.status else { return true }
+            return !status.isPresent && status != .left
+        }
+    }
+}

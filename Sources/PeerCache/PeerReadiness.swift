@@ -1,0 +1,125 @@
+internal import PeerCacheEngine
+internal import PeerCacheQuorum
+
+/// Whether a peer has joined its cluster and is ready to serve, as far as it knows.
+///
+/// A peer that finds no other peer at its discovery addresses within ten seconds becomes ready as a single node. With `.dns`, the peer also
+/// waits until DNS lists its own address. Until then, other new peers may be missing from DNS too. If DNS never lists the address, or does
+/// not know the names in `discovery`, the peer becomes ready after 40 seconds. Any other discovery failure keeps the peer unready. The peer
+/// also stays unready if it discovers a peer with a different `cluster`, a different `security` setting or a large clock skew. To avoid
+/// losing keys in a deploy, wait until each new peer is ready before you stop the next old one.
+///
+/// A peer is unready while it is disconnected from any member that holds slots. If that member's host has vanished, removing the member
+/// takes ten seconds. A peer is also unready while its strict caches have too few peers, and while it takes over a dead peer's keys. One
+/// peer's death can therefore make all peers unready, so use readiness for startup probes and not to route requests.
+public struct PeerReadiness: Sendable, Hashable, Codable {
+    /// Whether the peer is ready, which is the case if ``reasons`` is empty.
+    public var isReady: Bool
+    /// Human-readable reasons why the peer is not ready.
+    public var reasons: [String]
+}
+
+extension CachePeer {
+    /// Whether this peer is running, is connected to every member that holds slots, and has fetched the values of its own slots.
+    public var readiness: PeerReadiness {
+        let phase = cluster.lifecycle.currentPhase
+        let routing = cluster.routing
+        var reasons = startupReasons(in: phase, routing)
+        if cluster.isObserver {
+            reasons += observerReasons(routing)
+        } else {
+            reasons += membershipReasons(in: phase, routing)
+            reasons += replicationReasons(in: phase, routing)
+        }
+        return PeerReadiness(isReady: reasons.isEmpty, reasons: reasons)
+    }
+
+    /// The reasons for not being ready that apply to both members and observers.
+    private func startupReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
+        switch phase {
+        case .idle:
+            reasons.append("`run()` has not been called")
+        case .starting:
+            reasons.append("the peer is starting")
+        case .discovering, .running, .alone:
+            break
+        case .stopping:
+            reasons.append("the peer is stopping")
+        case .stopped:
+            reasons.append("the peer has stopped")
+        }
+        if routing.view == nil {
+            reasons.append("no member list yet")
+        }
+        for value in everywhereValues.all where value.ageMilliseconds == nil {
+            reasons.append("the everywhere value \"\(value.name)\" has not been loaded yet")
+        }
+        return reasons
+    }
+
+    private func observerReasons(_ routing: Routing) -> [String] {
+        var reasons: [String] = []
+        if cluster.directory.all().isEmpty {
+            reasons.append("no connection to any peer")
+        }
+        if routing.placement.isEmpty {
+            reasons.append("no peer that holds slots is known")
+        }
+        return reasons
+    }
+
+    /// The reasons why a member has not found or reached the other members.
+    private func membershipReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
+        if routing.view != nil, routing.placement.isEmpty {
+            reasons.append("no peer holds slots: all have weight 0 or are leaving")
+        }
+        for member in routing.view?.placed ?? [] where member.id != cluster.me && cluster.directory.connection(to: member.id) == nil {
+            reasons.append("no connection to peer \(member.id)")
+        }
+        switch transport.bootstrapStatus {
+        case nil:
+            guard case .discovering = phase else { break }
+            reasons.append(
+                transport.isSearching
+                    ? "only newly started peers have been found, so the search continues"
+                    : "other peers have been found and are being placed"
+            )
+        case .searching:
+            reasons.append("trying the addresses from `discovery`")
+        case .unlisted:
+            reasons.append("`discovery` does not list this peer yet and may be incomplete; waiting up to 40 seconds")
+        case .undiscovered:
+            reasons.append("`discovery` has not returned a result yet; see the log for the cause")
+        case .foreign(let address, let reason):
+            reasons.append("no other peer was found, and \(address) cannot be joined: \(reason.advice)")
+        }
+        return reasons
+    }
+
+    /// The reasons why a member cannot serve all of its slots.
+    private func replicationReasons(in phase: PeerLifecycle.Phase, _ routing: Routing) -> [String] {
+        var reasons: [String] = []
+        let needed = engine.caches.all.compactMap { $0.descriptor.quorumSizes?.votersMin }.max() ?? 0
+        let placed = routing.placement.members.count
+        if placed > 0, placed < needed {
+            reasons.append("strict caches need \(needed) peers that hold slots, and there are \(placed)")
+        }
+        if case .running = phase, routing.myIndex != nil, engine.replicator.lease.hasLapsed {
+            reasons.append("this peer is not in contact with a majority of its cluster")
+        }
+        let slots = engine.replicator.counts
+        if slots.unsettled > 0 {
+            reasons.append("\(slots.unsettled) slots are being fetched from other peers")
+        }
+        let nonVoting = voters.nonVotingSlotCount
+        if nonVoting > 0 {
+            reasons.append("this peer does not vote yet on \(nonVoting) slots of strict caches")
+        }
+        if slots.dirty > 0 {
+            reasons.append("\(slots.dirty) slots have a replica that missed a write and has not been notified")
+        }
+        return reasons
+    }
+}

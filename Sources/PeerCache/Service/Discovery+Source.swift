@@ -1,0 +1,65 @@
+internal import PeerCacheEngine
+
+extension CachePeerConfiguration.Discovery {
+    /// Whether discovery uses one DNS name, which is expected to list the address of every peer.
+    var isDNS: Bool {
+        switch kind {
+        case .dns, .services:
+            true
+        case .none, .peers, .custom:
+            false
+        }
+    }
+
+    /// Returns a function that looks up the peers' addresses, or nil for `.none`.
+    func source() throws(PeerCacheError) -> DiscoverySource? {
+        switch kind {
+        case .none:
+            return nil
+        case .peers(let texts):
+            let addresses = try Self.parse(texts)
+            return { try await AddressResolver.addresses(of: addresses) }
+        case .dns(let name, let port):
+            // Reject a name with exactly one colon, because it includes a port. An IPv6 address has more colons.
+            guard !name.isEmpty, name.count(where: { $0 == ":" }) != 1, let port = UInt16(exactly: port), port > 0 else {
+                throw PeerCacheError(
+                    .invalidConfiguration,
+                    "discovery is .dns(\"\(name)\", port: \(port)); use a host name without a port, and 1...65535 as the port"
+                )
+            }
+            return { try await AddressResolver.addresses(of: name, port: port) }
+        case .services(let name):
+            guard !name.isEmpty, name.utf8.count <= 253 else {
+                throw PeerCacheError(
+                    .invalidConfiguration,
+                    "discovery is .dns(service: \"\(name)\"); use a name of 1...253 bytes, for example \"_cache._tcp.shop\""
+                )
+            }
+            return { try await AddressResolver.services(of: name) }
+        case .custom(let source):
+            return {
+                let texts = try await source.peers()
+                let addresses = texts.compactMap { PeerAddress($0) }
+                let found = try await AddressResolver.addresses(of: addresses)
+                guard let text = texts.first(where: { PeerAddress($0) == nil }) else { return found }
+                var error = AddressResolutionError(host: text, reason: "use \"host:port\"", isNameUnknown: false)
+                error.found = found
+                throw error
+            }
+        }
+    }
+
+    private static func parse(_ texts: [String]) throws(PeerCacheError) -> [PeerAddress] {
+        var addresses: [PeerAddress] = []
+        for text in texts {
+            guard let address = PeerAddress(text) else {
+                throw PeerCacheError(
+                    .invalidConfiguration,
+                    "discovery has the address \"\(text)\"; use \"host:port\" with a port of 1...65535, an IPv6 address in brackets, no white space"
+                )
+            }
+            addresses.append(address)
+        }
+        return addresses
+    }
+}
