@@ -84,6 +84,17 @@ extension Cache {
             }
         }
 
+        return try await runLoad(load, for: key, under: lease, oldIsFallback: oldIsFallback, reader: reader)
+    }
+
+    /// Runs a `getOrLoad` closure after a miss, and ends the lease with its outcome. If it throws, returns a stale value if there is one.
+    private func runLoad(
+        _ load: (Value?) async throws -> Loaded<Value>,
+        for key: HashedKey,
+        under lease: LoadLease,
+        oldIsFallback: Bool,
+        reader: InputRecorder?
+    ) async throws -> Value? {
         let built: ClosureResult<Value>
         do {
             // Other readers of a missing key have no value to fall back on, so its load does not wait for renewals.

@@ -43,9 +43,25 @@ extension Cache {
         defer { recordGetManyDuration(since: start) }
         values.reserveCapacity(values.count + requested.count)
         let (results, deadline) = try await findMany(list)
-        var unresolved: [Key] = []
+        let (absent, unresolved) = try addValues(from: results, for: requested, to: &values)
+        if !unresolved.isEmpty {
+            for (key, value) in try await findIndividually(unresolved, until: deadline) {
+                try put(value, for: key, into: &values)
+            }
+        }
+        for key in absent + unresolved {
+            try checkUnambiguous(of: key, in: values)
+        }
+        return values
+    }
+
+    /// Decodes the results of a bulk read into `values`. Returns the keys that have no value, and those that must be read individually.
+    @inlinable
+    func addValues(from results: [BatchResult], for keys: [Key], to values: inout [Key: Value]) throws -> (absent: [Key], unresolved: [Key])
+    {
         var absent: [Key] = []
-        for (key, result) in zip(requested, results) {
+        var unresolved: [Key] = []
+        for (key, result) in zip(keys, results) {
             switch result {
             case .bytes(let bytes):
                 if let value = try? codec.decode(bytes) {
@@ -65,15 +81,7 @@ extension Cache {
                 unresolved.append(key)
             }
         }
-        if !unresolved.isEmpty {
-            for (key, value) in try await findIndividually(unresolved, until: deadline) {
-                try put(value, for: key, into: &values)
-            }
-        }
-        for key in absent + unresolved {
-            try checkUnambiguous(of: key, in: values)
-        }
-        return values
+        return (absent, unresolved)
     }
 
     /// The cap on the capacity that is reserved for keys. Without it, one key repeated a billion times would cause a huge allocation.
@@ -100,7 +108,8 @@ extension Cache {
         do {
             let deadline = untyped.client.readDeadline(keyCount: keys.count)
             try await untyped.preconditions.prepare()
-            return (try await Deadline.limit(to: deadline) { try await untyped.client.readMany(keys) }, deadline)
+            let results = try await Deadline.limit(to: deadline) { try await untyped.client.readMany(keys) }
+            return (results, deadline)
         } catch {
             throw PeerCacheError.reporting(error, in: untyped)
         }

@@ -65,8 +65,8 @@ struct CacheHosting: Plugin {
         guard case .connectionOpened(let connection) = event else { return }
         // Observers do not pass on what they were told, because a dependency that the application has removed would never be forgotten.
         let announced = caches.all.filter { cache in
-            let isHearsay = isObserver && cache.descriptor.types.isHosted
-            return cache.descriptor.isAnnounced && !isHearsay
+            let wouldRelayAsObserver = isObserver && cache.descriptor.types.isHosted
+            return cache.descriptor.isAnnounced && !wouldRelayAsObserver
         }
         Self.announce(announced.flatMap { announcements(of: $0, for: connection) }, to: connection)
     }

@@ -17,7 +17,8 @@ internal import NIOCore
 /// that the user does not appear logged out. An ID of more than 1,024 bytes counts as missing, and storing it throws `.keyTooLong`.
 public struct SessionStore: Sendable {
     private static let markerTTLMax = Duration.seconds(600)
-    private static let idByteCount = 32
+    /// The number of random 64-bit words in a session ID.
+    private static let idWordCount = 4
 
     private let cache: ByteCache
     private let markerFailureLog = MarkerFailureLog()
@@ -46,8 +47,11 @@ public struct SessionStore: Sendable {
     ///   - ttl: The time to live, or nil to use the store's ``ttl``.
     public func create(_ value: some Encodable, ttl: Duration? = nil) async throws -> String {
         // The system's generator is cryptographically secure on all supported platforms.
-        let randomBytes = (0..<Self.idByteCount).map { _ in UInt8.random(in: .min ... .max) }
-        let id = randomBytes.hexadecimalDigits
+        var id = ""
+        for _ in 0..<Self.idWordCount {
+            let word = UInt64.random(in: .min ... .max)
+            id += withUnsafeBytes(of: word) { $0.hexadecimalDigits }
+        }
         try await set(id, value, ttl: ttl)
         return id
     }
