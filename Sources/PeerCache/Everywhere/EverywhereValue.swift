@@ -13,7 +13,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         let schema: UInt64
     }
 
-    private struct State: Sendable {
+    struct State: Sendable {
         var machine: EverywhereMachine
         /// The newest known value, which this instance sends to other instances.
         var latest: Content?
@@ -50,26 +50,23 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// A retained pointer to the object that readers see. It is only changed under the lock of `state`.
     let currentObject: EverywhereReader.ObjectPointer
     let typeFingerprint: UInt32
-    private let cluster: Cluster
+    let cluster: Cluster
     private let loaders: TaskOwner
     /// The reason why the value is invalid and will never be loaded, or nil if it is valid.
     let failure: PeerCacheError?
-    private let state: Lock<State>
-    private let changes = ChangeSignal()
-    private let hasWarnedOfType = Atomic(false)
-    private let hasWarnedOfOverload = Atomic(false)
-    private let hasLoggedSchema = Atomic(false)
-    private let decodeFailureLog = DecodeFailureLog()
-    private let decodeFailures = Atomic<UInt64>(0)
+    let state: Lock<State>
+    let changes = ChangeSignal()
+    let hasWarnedOfType = Atomic(false)
+    let hasWarnedOfOverload = Atomic(false)
+    let hasLoggedSchema = Atomic(false)
+    let decodeFailureLog = DecodeFailureLog()
+    let decodeFailures = Atomic<UInt64>(0)
     private let load: @Sendable () async throws -> Content
-    private let decode: @Sendable (ByteBuffer) throws -> Content
+    let decode: @Sendable (ByteBuffer) throws -> Content
 
-    private static let requestTimeout = RequestTimeout(.seconds(10))
     /// How long this instance's first load may take before readers get a value that may lack some properties.
     private static let fallbackNanoseconds: Int64 = 3_000_000_000
-    /// How long a reload waits for the other instances to acknowledge the new value.
-    private static let ackTimeoutNanoseconds: Int64 = 15_000_000_000
-    private static let year = Duration.seconds(365 * 86_400)
+    static let year = Duration.seconds(365 * 86_400)
 
     init(
         name: String,
@@ -205,7 +202,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         retire(old)
     }
 
-    private static func updateMembership(_ routing: Routing, _ machine: inout EverywhereMachine) {
+    static func updateMembership(_ routing: Routing, _ machine: inout EverywhereMachine) {
         machine.updateMembers(digest: routing.digest) {
             let electable = (routing.view?.members ?? []).filter(\.status.isPlaced).map(\.record.id)
             return .init(me: routing.me, others: routing.reachableMembers, electable: electable, digest: routing.digest)
@@ -309,7 +306,7 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
     /// Stores a value in `latest` if the state machine accepts it.
     /// - Parameter schema: The value's fingerprint, computed by the instance that loaded the value.
     /// - Returns: The object that readers saw before, if it was replaced. Pass it to ``retire(_:)`` after releasing the lock.
-    private func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
+    func adopt(_ content: Content, _ stamp: Stamp, schema: UInt64, _ state: inout State) -> UnsafeRawPointer? {
         guard state.machine.accept(stamp, isComplete: schema == content.schema) else { return nil }
         state.latest = content
         state.loadedSchema = schema
@@ -321,263 +318,9 @@ final class EverywhereValue: @unchecked Sendable {  // See above for why this is
         currentObject.pointee.exchange(Self.retainedPointer(to: object), ordering: .acquiringAndReleasing)
     }
 
-    private func retire(_ old: UnsafeRawPointer?) {
+    func retire(_ old: UnsafeRawPointer?) {
         if let old {
             near.retire(object: .fromOpaque(old))
-        }
-    }
-
-    // MARK: Comparing
-
-    /// Sends this instance's stamp to another instance, and adopts that instance's value if it is newer.
-    private func compare(with other: PeerID) async -> EverywhereMachine.Response {
-        let (localStamp, digest) = state.withLock { ($0.machine.latestStamp, $0.machine.digest) }
-        let message = Message(.compareEverywhere(localStamp, placement: digest), cache: Array(name.utf8), fingerprint: typeFingerprint)
-        switch await cluster.call(other, message, timeout: Self.requestTimeout) {
-        case .everywhere(_, localStamp, _):
-            return .has(localStamp)
-        case .everywhere(let bytes, let stamp, let schema):
-            return receive(bytes, stamp: stamp, schema: schema, from: other)
-        case .notOwner:
-            return .membersDiffer
-        case .rejected(.abstained):
-            return .unknownMember
-        case .noLoader, .rejected(.unsupported):
-            return .notRegistered
-        case .rejected(.incompatible):
-            return reportIncompatible(with: other)
-        case .unanswered(.overloaded):
-            warnOnceOfOverload(with: other)
-            return .none
-        default:
-            return .none
-        }
-    }
-
-    /// Decodes a value that another instance has sent, and adopts it if it is newer.
-    private func receive(_ bytes: ByteBuffer, stamp: Stamp, schema: UInt64, from other: PeerID) -> EverywhereMachine.Response {
-        guard cluster.clock.accepts(stamp) else { return .none }
-        let content: Content
-        do {
-            content = try decode(bytes)
-        } catch {
-            recordDecodeFailure(error)
-            return .incompatible
-        }
-
-        // Older PeerCache versions send no schema fingerprint. `adopt` then assumes that the value may lack some properties.
-        let old = state.withLock { adopt(content, stamp, schema: schema, &$0) }
-        retire(old)
-        if schema != content.schema, !hasLoggedSchema.exchange(true, ordering: .relaxed) {
-            cluster.logger.notice(
-                "Received an everywhere value whose type may have other properties; loading it locally",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
-            )
-        }
-        return .noNewerValue
-    }
-
-    private func warnOnceOfOverload(with other: PeerID) {
-        let hasWarned = hasWarnedOfOverload.exchange(true, ordering: .relaxed)
-        guard !hasWarned else { return }
-        cluster.logger.warning(
-            "Failed to fetch an everywhere value from another peer; it exceeds the local size limit, or too much data is in flight",
-            metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
-        )
-    }
-
-    var decodeFailureCount: UInt64 { decodeFailures.load(ordering: .relaxed) }
-
-    private func recordDecodeFailure(_ error: any Error) {
-        decodeFailures.add(1, ordering: .relaxed)
-        decodeFailureLog.warn(of: error, cache: name, isSecret: false, to: cluster.logger)
-    }
-
-    /// Warns once that another instance uses a different type or codec. Until the deploy ends, old and new instances load separately.
-    private func reportIncompatible(with other: PeerID) -> EverywhereMachine.Response {
-        if !hasWarnedOfType.exchange(true, ordering: .relaxed) {
-            cluster.logger.warning(
-                "Another peer registered this everywhere value with a different type or codec; each peer loads it separately",
-                metadata: [LogKey.cache.rawValue: "\(name)", LogKey.peer.rawValue: "\(other)"]
-            )
-        }
-        return .incompatible
-    }
-
-    /// Handles a stamp from another instance, and fetches that instance's value if it is newer. Runs on the connection's event loop.
-    func handleComparison(_ stamp: Stamp, under digest: UInt64, type: UInt32, _ reply: Reply, _ callers: RemoteCallers) {
-        guard type == self.typeFingerprint, failure == nil else {
-            reply.reject(.incompatible)
-            return
-        }
-        guard cluster.clock.accepts(stamp) else {
-            reply.reject(.clockSkew)
-            return
-        }
-        if replyToComparison(stamp, digest, reply) {
-            return
-        }
-        callers.start(reply) {
-            if await self.compare(with: reply.connection.peer) == .incompatible {
-                reply.reject(.incompatible)
-                return
-            }
-            if !self.replyToComparison(stamp, digest, reply) {
-                reply.reject(.timedOut)
-            }
-            // If the fetched value requires a local load, start that load now.
-            self.step()
-        }
-    }
-
-    /// Replies to a stamp comparison. Returns false without replying if this instance's value is older.
-    private func replyToComparison(_ stamp: Stamp, _ digest: UInt64, _ reply: Reply) -> Bool {
-        let (result, bytes, schema, localStamp) = state.withLock { state in
-            Self.updateMembership(cluster.routing, &state.machine)
-            let localStamp = state.machine.latestStamp
-            let result: EverywhereMachine.ComparisonResult
-            if reply.connection.role == .observer {
-                // This instance cannot fetch from an observer, which accepts no requests, so a newer value there counts as equal.
-                result = localStamp > stamp ? .newer : .same(isAcknowledged: true)
-            } else {
-                result = state.machine.handleComparison(by: reply.connection.peer, stamp, digest: digest)
-            }
-            return (result, state.latest?.bytes ?? ByteBuffer(), state.loadedSchema, localStamp)
-        }
-        switch result {
-        case .newer:
-            reply.send(.everywhere(bytes, localStamp, schema: schema))
-        case .behind:
-            return false
-        case .same(let agrees):
-            reply.send(agrees ? .everywhere(ByteBuffer(), stamp, schema: 0) : cluster.notOwner)
-        case .unknownMember:
-            reply.reject(.abstained)
-        }
-        return true
-    }
-
-    // MARK: Waiting for the first value
-
-    func waitUntilLoaded(timeout: Duration) async throws {
-        if let failure {
-            throw failure
-        }
-        if stamp > .zero {
-            return
-        }
-        func deadline(after duration: Duration) -> Int64 {
-            let clamped = min(max(.zero, duration), Self.year)
-            return ClusterClock.monotonicNanoseconds + clamped.nanosecondsSaturating
-        }
-        func isFinished() -> Bool {
-            stamp > .zero || cluster.lifecycle.isStopped || cluster.tasks.isStopped
-        }
-        let loadDeadline = deadline(after: timeout)
-        // Give the peer time to find its cluster first. It can then fetch the value instead of querying the data source.
-        let joinDeadline = min(loadDeadline, deadline(after: cluster.requestTimeout))
-        let isFinishedEarly = await changes.wait(until: joinDeadline, for: isFinished)
-        if !isFinishedEarly {
-            try Task.checkCancellation()
-            if case .idle = cluster.lifecycle.currentPhase {
-                throw PeerCacheError(.notRunning, "The peer is not running. Call `start()` or `run()`, or add it to a ServiceGroup.")
-            }
-            state.withLock { $0.urgentWaiters += 1 }
-            defer { state.withLock { $0.urgentWaiters -= 1 } }
-            await changes.wait(until: loadDeadline, for: isFinished)
-        }
-        if stamp > .zero {
-            return
-        }
-        try Task.checkCancellation()
-        if isFinished() {
-            throw PeerCacheError(.shuttingDown, "The peer has stopped.")
-        }
-        throw PeerCacheError(
-            .loadTimedOut,
-            "The everywhere value \"\(name)\" was not loaded within \(timeout). Check its loader and the peer's discovery.",
-            underlying: state.withLock { $0.failure?.error }
-        )
-    }
-
-    // MARK: Reloading
-
-    func reload() async throws {
-        if let failure {
-            throw failure
-        }
-        guard !cluster.isObserver else {
-            throw PeerCacheError(.invalidConfiguration, "An observer cannot reload an everywhere value. Call reload() on a peer.")
-        }
-        try await cluster.lifecycle.waitUntilStarted()
-        // A value from another instance may replace our result even though it was loaded earlier, because that instance's clock may be
-        // ahead. In that case, load once more. The second result gets a higher stamp than that instance's value.
-        var confirmationTime = Self.ackTimeoutNanoseconds
-        let isSuperseded = try await loadClusterWide(within: &confirmationTime)
-        if isSuperseded {
-            _ = try await loadClusterWide(within: &confirmationTime)
-        }
-        guard !state.withLock({ $0.machine.hasIncompatible }) else {
-            throw PeerCacheError(
-                .indeterminate,
-                "Some peers registered \"\(name)\" with a different type or codec. They will reload it at their next refresh."
-            )
-        }
-    }
-
-    /// Loads the value and waits until every instance has it or a newer one.
-    /// - Parameter confirmationTime: The nanoseconds that the reload may still spend waiting for other instances.
-    /// - Returns: Whether a value that another instance loaded has superseded this load's result.
-    private func loadClusterWide(within confirmationTime: inout Int64) async throws -> Bool {
-        let number = state.withLock { $0.machine.reload() }
-        defer { state.withLock { $0.machine.endReload() } }
-        step()
-        try await waitForLoad(number)
-        try await waitForAcknowledgements(of: number, within: &confirmationTime)
-        return state.withLock { $0.machine.isSuperseded }
-    }
-
-    /// Waits until a load has finished, and throws if it has failed.
-    private func waitForLoad(_ number: UInt64) async throws {
-        await changes.wait {
-            if cluster.tasks.isStopped {
-                return true
-            }
-            return state.withLock { $0.machine.hasSucceeded(number) != nil }
-        }
-        try Task.checkCancellation()
-        let (succeeded, failure) = state.withLock { ($0.machine.hasSucceeded(number), $0.failure) }
-        guard let succeeded, !cluster.tasks.isStopped else {
-            throw PeerCacheError(.shuttingDown, "The peer has stopped.")
-        }
-        guard succeeded else {
-            // Report the error of this load. If a later load has also failed, report that load's error instead.
-            if let failure, failure.number >= number {
-                throw failure.error
-            }
-            throw PeerCacheError(.indeterminate, "The loader of \"\(name)\" did not produce a value.")
-        }
-    }
-
-    /// Waits until every instance has the result of a load or a newer value. Subtracts the wait from `confirmationTime`.
-    private func waitForAcknowledgements(of number: UInt64, within confirmationTime: inout Int64) async throws {
-        let deadline = ClusterClock.monotonicNanoseconds &+ confirmationTime
-        let isEverywhere = await changes.wait(until: deadline) {
-            if cluster.tasks.isStopped {
-                return true
-            }
-            // Until this peer has joined its cluster, it does not know which instances need the value.
-            guard cluster.lifecycle.isRunning else { return false }
-            return state.withLock { $0.machine.isEverywhere(number) }
-        }
-        confirmationTime = deadline - ClusterClock.monotonicNanoseconds
-
-        try Task.checkCancellation()
-        guard isEverywhere, !cluster.tasks.isStopped else {
-            throw PeerCacheError(
-                .indeterminate,
-                "Some peers have not acknowledged the new value of \"\(name)\". They will receive it once reachable."
-            )
         }
     }
 }

@@ -1,0 +1,109 @@
+internal import PeerCacheAdmin
+internal import PeerCacheEngine
+internal import PeerCacheRegions
+
+extension PeerStatus.Cache {
+    /// How long reads must have been slower than loads before a cache is reported as useless.
+    private static let uselessAfterSeconds = 600
+
+    /// - Parameters:
+    ///   - totals: The cache's totals since the peer started.
+    ///   - failingSeconds: How long loads have been failing, if known.
+    ///   - slowerThanLoaderSeconds: How long reads have been slower than loads.
+    init(
+        _ cache: UntypedCache,
+        _ totals: CacheSample,
+        since before: CacheSample?,
+        failingSeconds: Int?,
+        slowerThanLoaderSeconds: Int?
+    ) {
+        let delta = totals.since(before)
+        let usage = cache.entries.store.usage(of: cache.index)
+        let options = cache.descriptor.options
+        let hasLoader = cache.descriptor.loader != nil || totals.loads > 0
+        let looksCacheOnly = cache.descriptor.keysAreSecret || options.ackedBy > 1
+
+        var failure: PeerStatus.LoadFailure?
+        if delta.loadErrors > 0, let error = cache.statistics.metrics.loadError.withLock({ $0 }) {
+            failure = PeerStatus.LoadFailure(error, cache, seconds: failingSeconds ?? 0)
+        }
+
+        let canServeStale = options.staleFor > .zero && cache.descriptor.loader != nil
+        let softTimeout = canServeStale ? options.softTimeout : nil
+        let isUseless = (slowerThanLoaderSeconds ?? 0) >= Self.uselessAfterSeconds
+        let costs = Costs(
+            readSeconds: Double(delta.readNanoseconds) / 1e9,
+            loadSeconds: Double(delta.loadNanoseconds) / 1e9,
+            isUseless: delta.readCount == 0 ? nil : isUseless,
+            softMilliseconds: softTimeout.map { Double($0.nanosecondsSaturating) / 1e6 }
+        )
+
+        self.init(
+            name: cache.name,
+            isStrict: options.quorumSizes != nil,
+            copies: options.copies,
+            near: delta.nearHits,
+            own: delta.ownHits,
+            peer: delta.peerHits,
+            misses: delta.misses,
+            loads: delta.loads,
+            loadErrors: delta.loadErrors,
+            refused: delta.loadsRefused,
+            writes: delta.sets + delta.removes,
+            reads: delta.readHistogram,
+            loaders: delta.loadHistogram,
+            entries: usage.entries,
+            bytes: usage.bytes,
+            evictions: delta.evictions,
+            isIrreplaceable: !hasLoader && looksCacheOnly,
+            keysAreSecret: cache.descriptor.keysAreSecret,
+            failure: failure,
+            costs: costs,
+            hasLoader: hasLoader
+        )
+        if let summary = cache.auditor?.summary(now: cache.cluster.milliseconds) {
+            let oldestSeconds = Int(clamping: summary.oldestMilliseconds / 1000)
+            audit = PeerStatus.Audit(checked: summary.checked, stale: summary.stale, oldestSeconds: oldestSeconds)
+        }
+    }
+}
+
+extension PeerStatus.LoadFailure {
+    init(_ error: any Error, _ cache: UntypedCache, seconds: Int) {
+        let options = cache.descriptor.options
+        let text =
+            switch error {
+            case is CancellationError:
+                "cancelled after loadTimeout (\(options.loadTimeout)), or because no caller was still waiting"
+            // Show only the error's type, because its description could contain a secret key.
+            case _ where cache.descriptor.keysAreSecret:
+                "\(type(of: error))"
+            default:
+                "\(error)"
+            }
+        self.init(
+            text: String(text.prefix(Self.textMax)),
+            seconds: seconds,
+            staleSeconds: max(0, Int(clamping: options.staleFor.components.seconds) - seconds)
+        )
+    }
+}
+
+extension PeerStatus.Region {
+    init(_ status: RegionLink.Status) {
+        self.init(name: status.name, isReached: status.isReachable, behindMilliseconds: status.lag, keysWaiting: status.waiting)
+    }
+}
+
+extension PeerStatus.Settings {
+    /// The length of 128 bits in Base64.
+    private static let secretBytesMin = 22
+
+    init(_ configuration: CachePeerConfiguration) {
+        if case .sharedSecret(let secret, _) = configuration.security?.kind {
+            self.init(hasShortSecret: secret.utf8.count < Self.secretBytesMin)
+        } else {
+            self.init(hasShortSecret: nil)
+        }
+    }
+}
