@@ -48,6 +48,11 @@ public final class RedisPort: Service, Sendable {
         var connections: [ObjectIdentifier: any Channel] = [:]
     }
 
+    /// The length of the queue of connections that have not been accepted yet. Redis has the same default.
+    private static let backlog: Int32 = 511
+    /// How long a shutdown waits for the commands in flight.
+    private static let drainNanoseconds: Int64 = 2_000_000_000
+
     private let peer: CachePeer
     private let host: String
     private let port: Int
@@ -74,50 +79,56 @@ public final class RedisPort: Service, Sendable {
         databases: [Database] = Database.standard,
         connectionsMax: Int = 4096
     ) throws {
-        func check(_ isValid: Bool, _ setting: String, _ value: String, _ allowed: String) throws {
-            if !isValid {
-                throw PeerCacheError(.invalidConfiguration, "RedisPort: \(setting) is \(value); \(allowed)")
-            }
-        }
-        try check(
-            !host.isEmpty && !host.contains { $0.isWhitespace || $0 == "/" },
-            "host",
-            "\"\(host)\"",
-            "use a name or an IP address, for example \"0.0.0.0\""
-        )
-        try check(0...65_535 ~= port, "port", "\(port)", "use 0 (any free port) or 1...65535")
-        try check(1...1_000_000 ~= connectionsMax, "connectionsMax", "\(connectionsMax)", "use 1...1000000")
-        try check(1...1024 ~= databases.count, "databases", "a list of \(databases.count)", "specify 1...1024 caches")
-        try check(
-            Set(databases.map(\.cache)).count == databases.count,
-            "databases",
-            "a list with a duplicate cache",
-            "specify each cache once"
-        )
-        if let password {
-            // Report only the length of the password, because error messages end up in logs.
-            try check(16...512 ~= password.utf8.count, "password", "\(password.utf8.count) bytes long", "use 16...512 bytes")
-        } else {
-            try check(
-                Self.isLoopback(host),
-                "password",
-                "not set, but host \"\(host)\" is not a loopback address",
-                "use 16 or more random characters, for example from `openssl rand -hex 16`, or host \"127.0.0.1\""
-            )
-        }
+        try Self.validate(host: host, port: port, password: password, databases: databases, connectionsMax: connectionsMax)
         self.peer = peer
         self.host = host
         self.port = port
+
         var limits = ServerLimits()
         limits.connectionsMax = connectionsMax
         limits.valueBytesMax = peer.valueBytesMax
         limits.valueLimitMessage = peer.valueLimitDescription
-        server = RedisServer(
-            databases: databases.map { .init(name: $0.cache, store: CacheStore(cache: ByteCache(peer, $0.cache, options: $0.options))) },
-            password: password,
-            limits: limits,
-            snapshot: { peer.snapshot() }
-        )
+
+        let served = databases.map { database in
+            let cache = ByteCache(peer, database.cache, options: database.options)
+            return RedisServer.Database(name: database.cache, store: CacheStore(cache: cache))
+        }
+        server = RedisServer(databases: served, password: password, limits: limits, snapshot: { peer.snapshot() })
+    }
+
+    private static func validate(host: String, port: Int, password: String?, databases: [Database], connectionsMax: Int) throws {
+        func invalid(_ setting: String, is value: String, advice: String) -> PeerCacheError {
+            PeerCacheError(.invalidConfiguration, "RedisPort: \(setting) is \(value); \(advice)")
+        }
+
+        guard !host.isEmpty, !host.contains(where: { $0.isWhitespace || $0 == "/" }) else {
+            throw invalid("host", is: "\"\(host)\"", advice: "use a name or an IP address, for example \"0.0.0.0\"")
+        }
+        guard 0...65_535 ~= port else {
+            throw invalid("port", is: "\(port)", advice: "use 0 (any free port) or 1...65535")
+        }
+        guard 1...1_000_000 ~= connectionsMax else {
+            throw invalid("connectionsMax", is: "\(connectionsMax)", advice: "use 1...1000000")
+        }
+        guard 1...1024 ~= databases.count else {
+            throw invalid("databases", is: "a list of \(databases.count)", advice: "specify 1...1024 caches")
+        }
+        guard Set(databases.map(\.cache)).count == databases.count else {
+            throw invalid("databases", is: "a list with a duplicate cache", advice: "specify each cache once")
+        }
+
+        if let password {
+            guard 16...512 ~= password.utf8.count else {
+                // Report only the length of the password, because error messages end up in logs.
+                throw invalid("password", is: "\(password.utf8.count) bytes long", advice: "use 16...512 bytes")
+            }
+        } else if !isLoopback(host) {
+            throw invalid(
+                "password",
+                is: "not set, but host \"\(host)\" is not a loopback address",
+                advice: "use 16 or more random characters, for example from `openssl rand -hex 16`, or host \"127.0.0.1\""
+            )
+        }
     }
 
     private static func isLoopback(_ host: String) -> Bool {
@@ -141,11 +152,8 @@ public final class RedisPort: Service, Sendable {
     /// - Throws: `.addressUnavailable`, with the underlying system error, if the port cannot be opened, or `.alreadyRunning` on a second
     ///   call.
     public func run() async throws {
-        let isFirst = state.withLock { state in
-            defer { state.hasRun = true }
-            return !state.hasRun
-        }
-        guard isFirst else {
+        let hasRun = state.withLock { exchange(&$0.hasRun, with: true) }
+        guard !hasRun else {
             throw PeerCacheError(.alreadyRunning, "RedisPort: run() was already called; create a new RedisPort to run again")
         }
         do {
@@ -174,7 +182,7 @@ public final class RedisPort: Service, Sendable {
                     try channel.pipeline.syncOperations.addHandler(AcceptPause())
                 }
             }
-            .serverChannelOption(.backlog, value: 511)
+            .serverChannelOption(.backlog, value: Self.backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
@@ -202,7 +210,11 @@ public final class RedisPort: Service, Sendable {
             server.connectionsRefused.wrappingAdd(1, ordering: .relaxed)
             return RefusingHandler()
         }
-        let address = channel.remoteAddress.flatMap { address in address.ipAddress.map { "\($0):\(address.port ?? 0)" } } ?? ""
+
+        var address = ""
+        if let remote = channel.remoteAddress, let ipAddress = remote.ipAddress {
+            address = "\(ipAddress):\(remote.port ?? 0)"
+        }
         let session = Session(id: Int64(id), address: address, isAuthenticated: !server.hasPassword)
         server.clients.withLock { $0[session.id] = session }
         return RedisHandler(server: server, tasks: tasks, session: session)
@@ -218,10 +230,12 @@ public final class RedisPort: Service, Sendable {
         for connection in connections {
             connection.pipeline.fireUserInboundEventTriggered(ServerShutdownEvent())
         }
-        let deadline = ClusterClock.monotonicNanoseconds + 2_000_000_000
+
+        let deadline = ClusterClock.monotonicNanoseconds + Self.drainNanoseconds
         while !connections.isEmpty, ClusterClock.monotonicNanoseconds < deadline, !Task.isCancelled {
             try? await ClusterClock.sleep(for: .milliseconds(5))
         }
+
         await server.commits.close()
         tasks.stop()
         for connection in connections {

@@ -97,7 +97,8 @@ struct KeySpace: Sendable {
     }
 
     func lengthError(of key: [UInt8]) -> Reply? {
-        key.count > limits.keyBytesMax ? .error(CommandError.keyTooLong(key, limits).text) : nil
+        guard key.count > limits.keyBytesMax else { return nil }
+        return .error(CommandError.keyTooLong(key, limits).text)
     }
 
     mutating func update<Result>(_ key: DatabaseKey, _ body: (inout KeyState) -> Result) throws(AtomicCommand.Interruption) -> Result {
@@ -123,7 +124,8 @@ struct KeySpace: Sendable {
         }
         var replies: [Reply] = []
         for step in plan.steps {
-            replies.append(try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) })
+            let reply = try update(DatabaseKey(step.key, in: database)) { step.operation.run(&$0) }
+            replies.append(reply)
         }
         let reply = plan.combine(replies)
         if case .ok = plan.combination, reply.isError {
@@ -139,9 +141,15 @@ struct KeySpace: Sendable {
         savepoint = [:]
     }
 
-    mutating func endSavepoint(rollingBack: Bool) {
-        if rollingBack, let savepoint {
-            states.merge(savepoint) { $1 }
+    /// Keeps the changes that were made since ``beginSavepoint()``.
+    mutating func releaseSavepoint() {
+        savepoint = nil
+    }
+
+    /// Undoes the changes that were made since ``beginSavepoint()``.
+    mutating func rollBackToSavepoint() {
+        if let savepoint {
+            states.merge(savepoint) { _, saved in saved }
         }
         savepoint = nil
     }

@@ -8,6 +8,8 @@ internal import PeerCacheTransport
 /// its body and writes the changes.
 struct AtomicRunner {
     private typealias Interruption = AtomicCommand.Interruption
+    /// The keys of one database.
+    private typealias KeyGroup = (key: Int, value: [DatabaseKey])
 
     /// The maximum number of keys that a script may use without listing them in `KEYS`. Each such key makes the script run again.
     private static let undeclaredKeysMax = 256
@@ -20,7 +22,10 @@ struct AtomicRunner {
 
     static func run(_ command: AtomicCommand, on server: RedisServer) async -> Reply {
         let runner = AtomicRunner(command: command, server: server)
-        return command.runsScript ? await ScriptExecutor.run { await runner.run() } : await runner.run()
+        guard command.runsScript else {
+            return await runner.run()
+        }
+        return await ScriptExecutor.run { await runner.run() }
     }
 
     private func run() async -> Reply {
@@ -38,8 +43,11 @@ struct AtomicRunner {
                 guard let key = keys.first else {
                     return try evaluate([:]).reply
                 }
-                let needsNoLock = keys.count == 1 && command.watched == nil && !server.store(key.database).isStrict
-                return needsNoLock ? try await compareAndSet(key) : try await runLocked(keys, since: start)
+                let needsLocks = keys.count > 1 || command.watched != nil || server.store(key.database).isStrict
+                if needsLocks {
+                    return try await runLocked(keys, since: start)
+                }
+                return try await compareAndSet(key)
             } catch Interruption.missing(let key) {
                 keys.insert(key)
             } catch Interruption.aborted(let reply) {
@@ -53,16 +61,17 @@ struct AtomicRunner {
 
     private func evaluate(_ states: [DatabaseKey: KeyState]) throws(Interruption) -> (reply: Reply, space: KeySpace) {
         var space = KeySpace(states, server.limits)
-        return (try command.body(&space), space)
+        let reply = try command.body(&space)
+        return (reply, space)
     }
 
     // MARK: Single-key commands
 
     private func compareAndSet(_ key: DatabaseKey) async throws -> Reply {
         let database = server.databases[key.database]
+        // A queued change cannot throw, so it stores its interruption here and returns no reply.
         let interruption = Lock(Interruption.aborted(.null))
-        let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript) {
-            state in
+        let change: ChangeQueue.Body = { state in
             do throws(Interruption) {
                 let (reply, space) = try evaluate([key: state])
                 state = space.states[key] ?? state
@@ -72,6 +81,8 @@ struct AtomicRunner {
                 return []
             }
         }
+
+        let replies = try await database.changes.change(key.bytes, in: database.store, server.limits, isScript: command.runsScript, change)
         guard let reply = replies.first else {
             throw interruption.withLock { $0 }
         }
@@ -98,30 +109,16 @@ struct AtomicRunner {
 
     private func runLocked(
         _ keys: Set<DatabaseKey>,
-        inOrder groups: [(key: Int, value: [DatabaseKey])],
+        inOrder groups: [KeyGroup],
         until deadline: Int64
     ) async throws -> Reply {
         var locks: [Int: any KeyLocks] = [:]
         var states: [DatabaseKey: KeyState] = [:]
-        func release() {
-            for lock in locks.values {
-                lock.release(except: [])
-            }
-            locks = [:]
-        }
-        defer { release() }
+        defer { Self.release(&locks) }
+
         for (database, databaseKeys) in groups {
-            // A strict cache cannot read a key's metadata without also reading its value.
-            let store = server.store(database)
-            let needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
-            let lock = try await store.lock(
-                databaseKeys.map(\.bytes),
-                command.isReadOnly ? .read : .write,
-                valueBytesMax: needsValues ? server.limits.replyBytesMax : nil,
-                until: deadline
-            )
-            guard let lock else {
-                release()
+            guard let lock = try await lock(databaseKeys, in: database, until: deadline) else {
+                Self.release(&locks)
                 if let runWithoutLocks = command.runWithoutLocks {
                     return await runWithoutLocks()
                 }
@@ -136,8 +133,42 @@ struct AtomicRunner {
                 states[key] = KeyState(entry.stored, server.limits.capped(byOwner: entry.valueBytesMax))
             }
         }
+
         let (reply, space) = try evaluate(states)
-        let isPastDeadline = ClusterClock.monotonicNanoseconds >= deadline + LockedKeys.commitNanosecondsMax
+        if let failure = await commit(keys, from: space, &locks, lockDeadline: deadline) {
+            return failure
+        }
+        return reply
+    }
+
+    /// Locks and reads keys of one database. Returns nil if an owner does not support key locks.
+    private func lock(_ keys: [DatabaseKey], in database: Int, until deadline: Int64) async throws -> (any KeyLocks)? {
+        let store = server.store(database)
+        // A strict cache cannot read a key's metadata without also reading its value.
+        let needsValues = store.isStrict ? !command.onlyOverwrites : command.needsValues
+        return try await store.lock(
+            keys.map(\.bytes),
+            command.isReadOnly ? .read : .write,
+            valueBytesMax: needsValues ? server.limits.replyBytesMax : nil,
+            until: deadline
+        )
+    }
+
+    private static func release(_ locks: inout [Int: any KeyLocks]) {
+        for lock in locks.values {
+            lock.release(except: [])
+        }
+        locks = [:]
+    }
+
+    /// Writes the changed keys. Returns an error reply if that fails, in which case the caller must release `locks`.
+    private func commit(
+        _ keys: Set<DatabaseKey>,
+        from space: KeySpace,
+        _ locks: inout [Int: any KeyLocks],
+        lockDeadline: Int64
+    ) async -> Reply? {
+        let isPastDeadline = ClusterClock.monotonicNanoseconds >= lockDeadline + LockedKeys.commitNanosecondsMax
         guard !isPastDeadline, !locks.values.contains(where: { $0.mayHaveExpiredEarly }) else {
             return .error("TRYAGAIN the command held its key locks for too long. Nothing was written")
         }
@@ -145,10 +176,12 @@ struct AtomicRunner {
             return .error("TRYAGAIN the server is stopping")
         }
         defer { server.commits.leave() }
+
         let changed = keys.filter { space.change(of: $0) != .keep }
         // Unlock the unchanged keys first. The writes may have to wait for a placement change, and these locks would delay it.
         for (database, lock) in locks {
-            lock.release(except: Set(changed.lazy.filter { $0.database == database }.map(\.bytes)))
+            let changedInDatabase = changed.lazy.filter { $0.database == database }
+            lock.release(except: Set(changedInDatabase.map(\.bytes)))
         }
         if let error = await write(changed, from: space, locks) {
             let cause = (error as? PeerCacheError)?.message ?? "\(error)"
@@ -156,7 +189,7 @@ struct AtomicRunner {
         }
         // Each write has released its own lock.
         locks = [:]
-        return reply
+        return nil
     }
 
     /// Writes all keys, even if one of the writes fails, and returns the first error.
@@ -167,14 +200,16 @@ struct AtomicRunner {
     private func write(_ keys: Set<DatabaseKey>, from space: KeySpace, _ locks: [Int: any KeyLocks]) async -> (any Error)? {
         let strict = keys.filter { server.store($0.database).isStrict }
         let lost = Lock<[DatabaseKey]>([])
-        let lockedError = await forEach(Array(keys.subtracting(strict)) + Array(strict)) { key in
+        let ordered = Array(keys.subtracting(strict)) + Array(strict)
+        let lockedError = await forEach(ordered) { key in
             let isOverwrite = space.states[key]?.isOverwritten == true
             let isWritten = try await locks[key.database]?.writeIfLocked(space.change(of: key), to: key.bytes, isOverwrite: isOverwrite)
             if isWritten == false {
                 lost.withLock { $0.append(key) }
             }
         }
-        let fallbackError = await forEach(lost.withLock { $0 }) { key in
+        let lostKeys = lost.withLock { $0 }
+        let fallbackError = await forEach(lostKeys) { key in
             try await locks[key.database]?.writeWithoutLock(space.change(of: key), to: key.bytes)
         }
         return lockedError ?? fallbackError
@@ -219,9 +254,12 @@ struct AtomicRunner {
             }
             states[key] = KeyState(stored, server.limits)
         }
+
         for key in keys {
-            try record(try await server.store(key.database).change(key.bytes) { (.keep, $0) }, of: key)
+            let stored = try await server.store(key.database).change(key.bytes) { (.keep, $0) }
+            try record(stored, of: key)
         }
+
         var outcome = try evaluate(states)
         var pending = order
         var written: Set<DatabaseKey> = []

@@ -5,15 +5,19 @@ internal import PeerCacheTransport
 final class CommitGate: Sendable {
     private static let waitNanosecondsMax: Int64 = 10_000_000_000
 
-    private let state = Lock((count: 0, isClosed: false))
+    private struct State {
+        var count = 0
+        var isClosed = false
+    }
+
+    private let state = Lock(State())
 
     /// Returns false if the port is stopping. Otherwise the caller must call ``leave()`` after its writes.
     func enter() -> Bool {
         state.withLock { state in
-            if !state.isClosed {
-                state.count += 1
-            }
-            return !state.isClosed
+            guard !state.isClosed else { return false }
+            state.count += 1
+            return true
         }
     }
 

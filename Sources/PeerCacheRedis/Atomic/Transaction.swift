@@ -2,6 +2,12 @@ internal import PeerCacheTransport
 
 /// The commands queued between `MULTI` and `EXEC`. Commands that use keys run as one ``AtomicCommand``, and the rest run afterwards.
 struct Transaction: Sendable {
+    /// An operation on a key of any database.
+    private struct Step {
+        let key: DatabaseKey
+        let operation: KeyOperation
+    }
+
     private static let partsMax = 65_536
     private static let bytesMax = 32 << 20
     /// The total time limit for a transaction's scripts. If they exceed it, the transaction aborts before its next script starts.
@@ -44,13 +50,19 @@ struct Transaction: Sendable {
     }
 
     /// The keys that the transaction uses, or nil if the transaction must wait for all of the client's earlier commands.
-    var keys: [DatabaseKey]? { watched != nil || usesWholeDatabase || parts.contains(where: \.isAtomic) ? nil : steps.map(\.key) }
+    var keys: [DatabaseKey]? {
+        guard isPlain, !usesWholeDatabase else { return nil }
+        return steps.map(\.key)
+    }
+
+    /// Whether ``steps`` lists all keys that the transaction uses. This is false if it watches keys or contains an ``AtomicCommand``.
+    private var isPlain: Bool { watched == nil && !parts.contains(where: \.isAtomic) }
 
     /// The steps of the queued commands that have a ``KeyPlan``.
-    private var steps: [(key: DatabaseKey, operation: KeyOperation)] {
-        parts.flatMap { part -> [(key: DatabaseKey, operation: KeyOperation)] in
+    private var steps: [Step] {
+        parts.flatMap { part -> [Step] in
             guard case .keys(let plan, let database) = part else { return [] }
-            return plan.steps.map { (DatabaseKey($0.key, in: database), $0.operation) }
+            return plan.steps.map { Step(key: DatabaseKey($0.key, in: database), operation: $0.operation) }
         }
     }
 
@@ -78,14 +90,29 @@ struct Transaction: Sendable {
     /// Runs the commands that use keys. Returns a list of their replies, or the reply to `EXEC` if the transaction failed.
     private func runKeyCommands(_ server: RedisServer) async -> Reply {
         let steps = steps
-        let isPlain = watched == nil && !parts.contains(where: \.isAtomic)
-        // If all steps use the same key, they can run as one atomic change, so no lock is needed. A strict cache allows this only if there
-        // is a single step or if all steps are reads.
-        if isPlain, steps.allSatisfy({ $0.key == steps[0].key }),
-            steps.count <= 1 || steps.allSatisfy(\.operation.isRead) || !server.store(steps[0].key.database).isStrict
-        {
+        if isPlain, Self.formOneChange(steps, on: server) {
             return await runPlans(server)
         }
+
+        var command = combinedCommand()
+        if isPlain {
+            command.runWithoutLocks = { await runPlans(server) }
+        }
+        await preload(steps, server)
+        return await AtomicRunner.run(command, on: server)
+    }
+
+    /// Returns whether the steps can run as one atomic change of a single key, which needs no lock.
+    private static func formOneChange(_ steps: [Step], on server: RedisServer) -> Bool {
+        guard steps.count > 1 else { return true }
+        let key = steps[0].key
+        guard steps.allSatisfy({ $0.key == key }) else { return false }
+        // A strict cache can combine only reads.
+        return steps.allSatisfy(\.operation.isRead) || !server.store(key.database).isStrict
+    }
+
+    /// Returns one command that runs all queued commands that use keys.
+    private func combinedCommand() -> AtomicCommand {
         let commands = parts.compactMap { part -> AtomicCommand? in
             switch part {
             case .keys(let plan, let database):
@@ -104,14 +131,12 @@ struct Transaction: Sendable {
             watched: watched,
             body: { space throws(AtomicCommand.Interruption) in try Self.run(commands, &space) }
         )
-        let modifiedDatabases = commands.flatMap { Set($0.keys.map(\.database)).subtracting($0.plainDatabases) }
+        let modifiedDatabases = commands.flatMap { command in
+            Set(command.keys.map(\.database)).subtracting(command.plainDatabases)
+        }
         combined.plainDatabases = Set(commands.flatMap(\.plainDatabases)).subtracting(modifiedDatabases)
         combined.onlyOverwrites = commands.allSatisfy(\.onlyOverwrites)
-        if isPlain {
-            combined.runWithoutLocks = { await runPlans(server) }
-        }
-        await preload(steps, server)
-        return await AtomicRunner.run(combined, on: server)
+        return combined
     }
 
     private static func run(_ commands: [AtomicCommand], _ space: inout KeySpace) throws(AtomicCommand.Interruption) -> Reply {
@@ -127,29 +152,33 @@ struct Transaction: Sendable {
     }
 
     /// Loads the missing keys that the transaction reads but does not write. This is needed because locking a key does not load it.
-    private func preload(_ steps: [(key: DatabaseKey, operation: KeyOperation)], _ server: RedisServer) async {
+    private func preload(_ steps: [Step], _ server: RedisServer) async {
         let written = steps.filter { !$0.operation.isRead }.map(\.key)
         let read = Set(steps.map(\.key)).subtracting(written).filter { $0.bytes.count <= server.limits.keyBytesMax }
         for (database, keys) in Dictionary(grouping: read, by: \.database) {
             for start in stride(from: 0, to: keys.count, by: Self.preloadCount) {
-                _ = try? await server.store(database).getMany(keys[start...].prefix(Self.preloadCount).map(\.bytes))
+                let batch = keys[start...].prefix(Self.preloadCount)
+                _ = try? await server.store(database).getMany(batch.map(\.bytes))
             }
         }
     }
 
     /// Runs the queued key plans without locks. All steps on the same key are applied as one atomic change.
     private func runPlans(_ server: RedisServer) async -> Reply {
-        var steps: [Int: [KeyStep]] = [:]
+        var stepsByDatabase: [Int: [KeyStep]] = [:]
+        for case .keys(let plan, let database) in parts {
+            stepsByDatabase[database, default: []] += plan.steps
+        }
+
         var results: [Int: ArraySlice<Reply>] = [:]
+        for (database, steps) in stepsByDatabase {
+            results[database] = ArraySlice(await server.runner(database).run(steps))
+        }
+
         var replies: [Reply] = []
         for case .keys(let plan, let database) in parts {
-            steps[database, default: []] += plan.steps
-        }
-        for (database, steps) in steps {
-            results[database] = await server.runner(database).run(steps)[...]
-        }
-        for case .keys(let plan, let database) in parts {
-            replies.append(plan.combine(plan.steps.map { _ in results[database]?.popFirst() ?? .null }))
+            let stepReplies = plan.steps.map { _ in results[database]?.popFirst() ?? .null }
+            replies.append(plan.combine(stepReplies))
         }
         return .list(replies)
     }

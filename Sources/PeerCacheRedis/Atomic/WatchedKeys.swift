@@ -9,11 +9,19 @@ enum KeyVersion: Sendable {
     case absent(Stamp?)
 
     init(_ stored: StoredValue?) {
-        self = stored.map { .present($0.stamp) } ?? .absent(nil)
+        if let stored {
+            self = .present(stored.stamp)
+        } else {
+            self = .absent(nil)
+        }
     }
 
     init(_ entry: LockedEntry) {
-        self = entry.stored.map { .present($0.stamp) } ?? .absent(entry.version)
+        if let stored = entry.stored {
+            self = .present(stored.stamp)
+        } else {
+            self = .absent(entry.version)
+        }
     }
 
     func matches(_ other: KeyVersion) -> Bool {
@@ -41,32 +49,42 @@ final class WatchedKeys: Sendable {
 
     /// Records the current version of each key. A key that is already watched keeps its earlier version.
     func watch(_ keys: [[UInt8]], in database: Int, of server: RedisServer) async throws {
-        func record(_ key: [UInt8], _ version: KeyVersion?) {
-            let key = DatabaseKey(key, in: database)
-            versions.withLock {
-                if $0[key] == nil {
-                    $0[key] = .some(version)
-                }
-            }
-        }
-        defer {
+        do {
+            try await recordVersions(of: keys, in: database, of: server)
+        } catch {
+            // The keys that have no version yet count as changed.
             for key in keys {
-                record(key, nil)
+                record(nil, for: DatabaseKey(key, in: database))
             }
+            throw error
         }
+    }
+
+    private func recordVersions(of keys: [[UInt8]], in database: Int, of server: RedisServer) async throws {
         let store = server.store(database)
         let deadline = server.limits.lockDeadline(keyCount: keys.count)
         try store.refuseIfStrict()
         let entries = try await LockedKeys.retrying {
             try await store.lock(Array(Set(keys)), .unlocked, valueBytesMax: nil, until: deadline)
         }
-        if let entries {
-            for key in keys {
-                record(key, KeyVersion(entries[key]))
+
+        for key in keys {
+            let version: KeyVersion
+            if let entries {
+                version = KeyVersion(entries[key])
+            } else {
+                // An owner does not support key locks, so read the keys one at a time.
+                let stored = try await store.change(key) { (.keep, $0) }
+                version = KeyVersion(stored)
             }
-        } else {
-            for key in keys {
-                record(key, KeyVersion(try await store.change(key) { (.keep, $0) }))
+            record(version, for: DatabaseKey(key, in: database))
+        }
+    }
+
+    private func record(_ version: KeyVersion?, for key: DatabaseKey) {
+        versions.withLock { versions in
+            if !versions.keys.contains(key) {
+                versions.updateValue(version, forKey: key)
             }
         }
     }

@@ -22,6 +22,21 @@ final class Command: Sendable {
         case isForbiddenInMulti = "no_multi"
     }
 
+    /// The number of arguments that a command takes, including its name.
+    enum Arity: Sendable {
+        case exactly(Int)
+        case atLeast(Int)
+
+        func accepts(_ argumentCount: Int) -> Bool {
+            switch self {
+            case .exactly(let count):
+                argumentCount == count
+            case .atLeast(let count):
+                argumentCount >= count
+            }
+        }
+    }
+
     /// The positions of the keys among the arguments. The command name is at index 0, and a negative `last` counts from the end.
     struct Keys: Sendable {
         var first = 0
@@ -36,7 +51,9 @@ final class Command: Sendable {
         static let pairs = Keys(first: 1, last: -1, step: 2)
 
         func indices(count: Int) -> StrideTo<Int> {
-            step == 0 ? stride(from: 0, to: 0, by: 1) : stride(from: first, to: (last < 0 ? count + last : last) + 1, by: step)
+            guard step > 0 else { return stride(from: 0, to: 0, by: 1) }
+            let lastIndex = last < 0 ? count + last : last
+            return stride(from: first, to: lastIndex + 1, by: step)
         }
     }
 
@@ -61,8 +78,7 @@ final class Command: Sendable {
     /// The command name in uppercase.
     let name: String
     let nameBytes: [UInt8]
-    /// The number of arguments, including the name. A negative arity of -n means at least n arguments.
-    let arity: Int
+    let argumentCount: Arity
     let group: Group
     let flags: [Flag]
     let keys: Keys
@@ -74,7 +90,7 @@ final class Command: Sendable {
 
     init(
         _ name: String,
-        _ arity: Int,
+        arity: Arity,
         _ group: Group,
         _ flags: [Flag],
         keys: Keys = .none,
@@ -83,7 +99,7 @@ final class Command: Sendable {
         _ action: Action
     ) {
         self.name = name
-        self.arity = arity
+        argumentCount = arity
         self.group = group
         self.flags = flags
         self.keys = keys
@@ -93,8 +109,14 @@ final class Command: Sendable {
         nameBytes = Array(name.utf8)
     }
 
-    func acceptsArgumentCount(count: Int) -> Bool {
-        arity < 0 ? count >= -arity : count == arity
+    /// The number of arguments as `COMMAND` reports it. A negative arity of -n means at least n arguments.
+    var arity: Int {
+        switch argumentCount {
+        case .exactly(let count):
+            count
+        case .atLeast(let count):
+            -count
+        }
     }
 }
 
@@ -103,12 +125,12 @@ extension Command {
     static func help(_ arguments: Arguments, _ forms: String...) throws(CommandError) -> Reply {
         let name = arguments.text(0).uppercased()
         guard arguments.has("HELP", at: 1), arguments.count == 2 else {
-            throw CommandError(
-                "ERR unknown subcommand or wrong number of arguments for '\(String(arguments.text(1).unicodeScalars.prefix(128)))'. "
-                    + "Try \(name) HELP."
-            )
+            let subcommand = String(arguments.text(1).unicodeScalars.prefix(CommandError.quotedLengthMax))
+            throw CommandError("ERR unknown subcommand or wrong number of arguments for '\(subcommand)'. Try \(name) HELP.")
         }
-        return .list((["\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"] + forms + ["HELP"]).map { .status($0) })
+        let heading = "\(name) <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
+        let lines = [heading] + forms + ["HELP"]
+        return .list(lines.map { .status($0) })
     }
 }
 
@@ -119,39 +141,54 @@ struct CommandTable: Sendable {
             + Command.scripting + Command.transactions
     )
 
+    /// The number of buckets. It is a power of two, so that a mask can replace a division.
+    private static let bucketCount = 256
+    private static let bucketMask = bucketCount - 1
+    /// No command has a longer name, so longer names are not hashed.
+    private static let nameBytesMax = 32
+
     let commands: [Command]
-    /// A hash table with linear probing. Each element is a position in `commands` plus one, so that 0 can mark an empty bucket.
-    private var buckets = [UInt8](repeating: 0, count: 256)
+    /// A hash table with linear probing. Each occupied bucket holds a position in `commands`.
+    private var buckets = [UInt8?](repeating: nil, count: CommandTable.bucketCount)
 
     private init(_ commands: [Command]) {
         self.commands = commands
         for (index, command) in commands.enumerated() {
             var bucket = command.nameBytes.withUnsafeBytes(Self.bucketIndex)
-            while buckets[bucket] != 0 {
-                bucket = (bucket + 1) & 255
+            while buckets[bucket] != nil {
+                bucket = Self.bucket(after: bucket)
             }
-            buckets[bucket] = UInt8(index + 1)
+            buckets[bucket] = UInt8(index)
         }
     }
 
+    /// Hashes the uppercased name with 32-bit FNV-1a.
     private static func bucketIndex(_ name: UnsafeRawBufferPointer) -> Int {
-        var hash = UInt32(2_166_136_261)
+        let offsetBasis: UInt32 = 2_166_136_261
+        let prime: UInt32 = 16_777_619
+        var hash = offsetBasis
         for byte in name {
-            hash = (hash ^ UInt32(Arguments.uppercased(byte))) &* 16_777_619
+            hash ^= UInt32(ASCII.uppercased(byte))
+            hash &*= prime
         }
-        return Int((hash >> 16) ^ hash) & 255
+        let folded = (hash >> 16) ^ hash
+        return Int(folded) & bucketMask
+    }
+
+    private static func bucket(after bucket: Int) -> Int {
+        (bucket + 1) & bucketMask
     }
 
     func find(_ name: UnsafeRawBufferPointer) -> Command? {
-        guard 1...32 ~= name.count else { return nil }
+        guard 1...Self.nameBytesMax ~= name.count else { return nil }
         var bucket = Self.bucketIndex(name)
-        while buckets[bucket] != 0 {
-            let command = commands[Int(buckets[bucket]) - 1]
+        while let position = buckets[bucket] {
+            let command = commands[Int(position)]
             let known = command.nameBytes
-            if known.count == name.count, known.indices.allSatisfy({ known[$0] == Arguments.uppercased(name[$0]) }) {
+            if known.count == name.count, known.indices.allSatisfy({ known[$0] == ASCII.uppercased(name[$0]) }) {
                 return command
             }
-            bucket = (bucket + 1) & 255
+            bucket = Self.bucket(after: bucket)
         }
         return nil
     }

@@ -1,11 +1,14 @@
 internal import NIOCore
 internal import PeerCacheCore
 
+/// The commands that set up and describe a client's connection.
 extension Command {
+    private static let clientNameBytesMax = 1024
+
     static let connection: [Command] = [
         Command(
             "HELLO",
-            -1,
+            arity: .atLeast(1),
             .connection,
             [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
             "Selects protocol version 2 or 3. Supports AUTH and SETNAME.",
@@ -13,30 +16,43 @@ extension Command {
         ),
         Command(
             "AUTH",
-            -2,
+            arity: .atLeast(2),
             .connection,
             [.fast, .allowedBeforeAuth, .isForbiddenInMulti],
             "Authenticates the connection.",
             .session(auth)
         ),
-        Command("SELECT", 2, .connection, [.fast], "Switches to another database. Each database is a separate cache.", .session(select)),
-        Command("PING", -1, .connection, [.fast], "Returns PONG, or the given message.", .session(ping)),
-        Command("ECHO", 2, .connection, [.fast], "Returns the given message.", .session(ping)),
+        Command(
+            "SELECT",
+            arity: .exactly(2),
+            .connection,
+            [.fast],
+            "Switches to another database. Each database is a separate cache.",
+            .session(select)
+        ),
+        Command("PING", arity: .atLeast(1), .connection, [.fast], "Returns PONG, or the given message.", .session(ping)),
+        Command("ECHO", arity: .exactly(2), .connection, [.fast], "Returns the given message.", .session(ping)),
         Command(
             "CLIENT",
-            -2,
+            arity: .atLeast(2),
             .connection,
             [],
             "Supports ID, SETNAME, GETNAME, SETINFO, INFO and LIST. NO-EVICT and NO-TOUCH have no effect.",
             .session(client)
         ),
-        Command("QUIT", -1, .connection, [.fast, .allowedBeforeAuth], "Closes the connection.", .quit),
-        Command("RESET", 1, .connection, [.fast, .allowedBeforeAuth], "Resets the connection to database 0 and protocol 2.", .reset),
+        Command("QUIT", arity: .atLeast(1), .connection, [.fast, .allowedBeforeAuth], "Closes the connection.", .quit),
+        Command(
+            "RESET",
+            arity: .exactly(1),
+            .connection,
+            [.fast, .allowedBeforeAuth],
+            "Resets the connection to database 0 and protocol 2.",
+            .reset
+        ),
     ]
 
     private static func hello(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Reply {
         var version = session.version
-        var index = 2
         var name: String?
         var isAuthenticated = session.isAuthenticated
         if arguments.count > 1 {
@@ -48,6 +64,8 @@ extension Command {
             }
             version = chosen
         }
+
+        var index = 2
         while index < arguments.count {
             if arguments.has("AUTH", at: index), index + 2 < arguments.count {
                 try server.check(user: arguments.array(index + 1), password: arguments.array(index + 2))
@@ -65,16 +83,25 @@ extension Command {
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
             )
         }
+
         session.version = version
         session.isAuthenticated = true
         if let name {
             session.name = name
         }
         server.recordSession(session)
-        return .map([
-            .string("server"), .string("redis"), .string("version"), .string(RedisServer.version), .string("proto"),
-            .integer(Int64(version.rawValue)), .string("id"), .integer(session.id), .string("mode"), .string("standalone"), .string("role"),
-            .string("master"), .string("modules"), .emptyList,
+        return helloReply(for: session)
+    }
+
+    private static func helloReply(for session: Session) -> Reply {
+        .map([
+            .string("server"), .string("redis"),
+            .string("version"), .string(RedisServer.version),
+            .string("proto"), .integer(Int64(session.version.rawValue)),
+            .string("id"), .integer(session.id),
+            .string("mode"), .string("standalone"),
+            .string("role"), .string("master"),
+            .string("modules"), .emptyList,
         ])
     }
 
@@ -135,7 +162,8 @@ extension Command {
             return .text(session.infoLine + "\n")
         case ("LIST", 2...):
             server.recordSession(session)
-            return .text(server.clients.withLock { $0.values.sorted { $0.id < $1.id } }.map { $0.infoLine + "\n" }.joined())
+            let sessions = server.clients.withLock { clients in clients.values.sorted { $0.id < $1.id } }
+            return .text(sessions.map { $0.infoLine + "\n" }.joined())
         case ("NO-EVICT", 3), ("NO-TOUCH", 3), ("CAPA", 3...):
             break
         case ("TRACKING", _), ("CACHING", _), ("TRACKINGINFO", _), ("GETREDIR", _):
@@ -158,10 +186,10 @@ extension Command {
     }
 
     private static func clientName(_ arguments: Arguments, at index: Int) throws(CommandError) -> String {
-        guard arguments.byteCount(index) <= 1024 else {
-            throw CommandError("ERR the name is longer than 1024 bytes")
+        guard arguments.byteCount(index) <= clientNameBytesMax else {
+            throw CommandError("ERR the name is longer than \(clientNameBytesMax) bytes")
         }
-        guard arguments.withBytes(index, { $0.allSatisfy { 0x21...0x7E ~= $0 } }) else {
+        guard arguments.withBytes(index, { $0.allSatisfy(ASCII.isVisible) }) else {
             throw CommandError("ERR Client names cannot contain spaces, newlines or special characters.")
         }
         return arguments.text(index)

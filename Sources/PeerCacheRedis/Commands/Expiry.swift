@@ -5,20 +5,51 @@ enum Expiry {
     enum Unit: Sendable {
         case seconds
         case milliseconds
+
+        var milliseconds: Int64 {
+            switch self {
+            case .seconds:
+                1000
+            case .milliseconds:
+                1
+            }
+        }
     }
 
-    private static let options: [(word: StaticString, unit: Unit, isAbsolute: Bool)] = [
-        ("EX", .seconds, false), ("PX", .milliseconds, false), ("EXAT", .seconds, true), ("PXAT", .milliseconds, true),
+    /// What the number in an expiry argument counts from.
+    enum Origin: Sendable {
+        case now
+        case unixEpoch
+    }
+
+    private static let options: [(word: StaticString, unit: Unit, origin: Origin)] = [
+        ("EX", .seconds, .now),
+        ("PX", .milliseconds, .now),
+        ("EXAT", .seconds, .unixEpoch),
+        ("PXAT", .milliseconds, .unixEpoch),
     ]
 
     static var now: Int64 { Int64(clamping: ClusterClock.wallMilliseconds) }
 
+    /// Returns whether a TTL has already run out, so that a write with this TTL removes the key instead.
+    static func isImmediate(_ ttl: Duration?) -> Bool {
+        guard let ttl else { return false }
+        return ttl <= .zero
+    }
+
     /// Returns the TTL counted from now, which is negative for a time in the past. Returns nil if the time overflows.
-    static func ttl(_ number: Int64, _ unit: Unit, isAbsolute: Bool = false) -> Duration? {
-        let (milliseconds, isTooLarge) = number.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
-        // Like Redis, reject an expiry that overflows when it is expressed in milliseconds since 1970.
-        guard !isTooLarge, isAbsolute || milliseconds <= .max - now else { return nil }
-        return isAbsolute ? .milliseconds(milliseconds) - .milliseconds(now) : .milliseconds(milliseconds)
+    static func ttl(_ number: Int64, _ unit: Unit, since origin: Origin = .now) -> Duration? {
+        let (milliseconds, isTooLarge) = number.multipliedReportingOverflow(by: unit.milliseconds)
+        guard !isTooLarge else { return nil }
+
+        switch origin {
+        case .now:
+            // Like Redis, reject an expiry that overflows when it is expressed in milliseconds since 1970.
+            guard milliseconds <= .max - now else { return nil }
+            return .milliseconds(milliseconds)
+        case .unixEpoch:
+            return .milliseconds(milliseconds) - .milliseconds(now)
+        }
     }
 
     /// Parses the expiry argument of a command that accepts only positive values.
@@ -26,11 +57,11 @@ enum Expiry {
         _ arguments: Arguments,
         at index: Int,
         _ unit: Unit,
-        isAbsolute: Bool = false,
+        since origin: Origin = .now,
         _ command: String
     ) throws(CommandError) -> Duration {
         guard let number = arguments.integer(index) else { throw .notInteger }
-        guard number > 0, let duration = ttl(number, unit, isAbsolute: isAbsolute) else {
+        guard number > 0, let duration = ttl(number, unit, since: origin) else {
             throw CommandError("ERR invalid expire time in '\(command)' command")
         }
         return duration
@@ -41,6 +72,6 @@ enum Expiry {
         guard let option = options.first(where: { arguments.has($0.word, at: index) }) else { return nil }
         index += 1
         guard index < arguments.count else { throw .syntax }
-        return try ttl(arguments, at: index, option.unit, isAbsolute: option.isAbsolute, command)
+        return try ttl(arguments, at: index, option.unit, since: option.origin, command)
     }
 }

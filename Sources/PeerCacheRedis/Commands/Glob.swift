@@ -1,7 +1,9 @@
 /// A glob pattern for `SCAN` and `KEYS`. It supports `*`, `?`, `[abc]`, `[a-z]`, `[^a]` and backslash escapes.
 struct Glob: Sendable {
-    private enum Part: Sendable {
+    private enum Part: Sendable, Equatable {
+        /// `*`, which matches any number of bytes.
         case any
+        /// `?`, which matches any single byte.
         case one
         case byte(UInt8)
         case set([ClosedRange<UInt8>], isExcluded: Bool)
@@ -18,55 +20,55 @@ struct Glob: Sendable {
         }
     }
 
-    private var parts: [Part] = []
-    private var matchesAll = false
+    private let parts: [Part]
+    private let matchesAll: Bool
 
     init(_ pattern: [UInt8]) {
-        var index = 0
-        func next() -> UInt8 {
-            if pattern[index] == UInt8(ascii: "\\"), index + 1 < pattern.count {
-                index += 1
-            }
-            defer { index += 1 }
-            return pattern[index]
-        }
-        while index < pattern.count {
-            switch pattern[index] {
-            case UInt8(ascii: "*"):
-                index += 1
-                if case .any? = parts.last {
-                    continue
+        var parts: [Part] = []
+        var rest = pattern[...]
+        while let byte = rest.popFirst() {
+            switch Unicode.Scalar(byte) {
+            case "*":
+                if parts.last != .any {
+                    parts.append(.any)
                 }
-                parts.append(.any)
-            case UInt8(ascii: "?"):
-                index += 1
+            case "?":
                 parts.append(.one)
-            case UInt8(ascii: "["):
-                index += 1
-                let isExcluded = index < pattern.count && pattern[index] == UInt8(ascii: "^")
-                if isExcluded {
-                    index += 1
-                }
-                var ranges: [ClosedRange<UInt8>] = []
-                while index < pattern.count, pattern[index] != UInt8(ascii: "]") {
-                    let first = next()
-                    if index + 1 < pattern.count, pattern[index] == UInt8(ascii: "-"), pattern[index + 1] != UInt8(ascii: "]") {
-                        index += 1
-                        let last = next()
-                        ranges.append(min(first, last)...max(first, last))
-                    } else {
-                        ranges.append(first...first)
-                    }
-                }
-                index += 1
-                parts.append(.set(ranges, isExcluded: isExcluded))
+            case "[":
+                parts.append(Self.readSet(from: &rest))
             default:
-                parts.append(.byte(next()))
+                parts.append(.byte(Self.unescape(byte, from: &rest)))
             }
         }
-        if case .any? = parts.first, parts.count == 1 {
-            matchesAll = true
+        self.parts = parts
+        matchesAll = parts == [.any]
+    }
+
+    /// Reads a set whose opening bracket has already been read. A set without a closing bracket extends to the end of the pattern.
+    private static func readSet(from rest: inout ArraySlice<UInt8>) -> Part {
+        let closingBracket = UInt8(ascii: "]")
+        let isExcluded = rest.first == UInt8(ascii: "^")
+        if isExcluded {
+            rest.removeFirst()
         }
+
+        var ranges: [ClosedRange<UInt8>] = []
+        while let byte = rest.popFirst(), byte != closingBracket {
+            let first = unescape(byte, from: &rest)
+            var last = first
+            if rest.first == ASCII.minus, let bound = rest.dropFirst().first, bound != closingBracket {
+                rest.removeFirst(2)
+                last = unescape(bound, from: &rest)
+            }
+            ranges.append(min(first, last)...max(first, last))
+        }
+        return .set(ranges, isExcluded: isExcluded)
+    }
+
+    /// Returns `byte`, or consumes and returns the next byte if `byte` is a backslash. A trailing backslash stands for itself.
+    private static func unescape(_ byte: UInt8, from rest: inout ArraySlice<UInt8>) -> UInt8 {
+        guard byte == ASCII.backslash else { return byte }
+        return rest.popFirst() ?? byte
     }
 
     /// The maximum number of comparisons when a pattern is matched against a collection. Its members may be very numerous or very long.
@@ -103,17 +105,13 @@ struct Glob: Sendable {
                     continue
                 }
             }
+
+            // Backtrack, and let the most recent `*` match one more byte.
             guard let last = star else { return false }
             star = (last.part, last.position + 1)
             part = last.part + 1
             position = last.position + 1
         }
-        return parts[part...].allSatisfy {
-            if case .any = $0 {
-                true
-            } else {
-                false
-            }
-        }
+        return parts[part...].allSatisfy { $0 == .any }
     }
 }

@@ -1,10 +1,14 @@
 internal import NIOCore
 
+/// The commands for hashes. The commands for sets and sorted sets share several of these implementations.
 extension Command {
+    /// A negative count lets `HRANDFIELD` repeat fields, so the size of the hash does not bound the reply. This limit does.
+    private static let repeatedFieldsEnd: Int64 = 65_536
+
     static let hashes: [Command] = [
         Command(
             "HSET",
-            -4,
+            arity: .atLeast(4),
             .hash,
             [.write, .fast],
             keys: .one,
@@ -12,23 +16,63 @@ extension Command {
             "Sets hash fields and returns how many are new.",
             .keys(hset)
         ),
-        Command("HMSET", -4, .hash, [.write, .fast], keys: .one, overwritesValue: true, "Sets hash fields.", .keys(hset)),
-        Command("HGET", 3, .hash, [.readonly, .fast], keys: .one, "Returns the value of a hash field.", .keys(hget)),
-        Command("HMGET", -3, .hash, [.readonly, .fast], keys: .one, "Returns the values of several hash fields.", .keys(hmget)),
-        Command("HGETALL", 2, .hash, [.readonly], keys: .one, "Returns all fields and values of a hash.", hgetall),
-        Command("HDEL", -3, .hash, [.write, .fast], keys: .one, "Removes fields from a hash.", .keys(hdel)),
-        Command("HEXISTS", 3, .hash, [.readonly, .fast], keys: .one, "Returns whether a hash field exists.", .keys(hexists)),
-        Command("HLEN", 2, .hash, [.readonly, .fast], keys: .one, "Returns the number of fields in a hash.", hlen),
-        Command("HKEYS", 2, .hash, [.readonly], keys: .one, "Returns all field names of a hash.", hkeys),
-        Command("HVALS", 2, .hash, [.readonly], keys: .one, "Returns all values of a hash.", hvals),
-        Command("HSTRLEN", 3, .hash, [.readonly, .fast], keys: .one, "Returns the length of a hash field's value.", .keys(hstrlen)),
-        Command("HSETNX", 4, .hash, [.write, .fast], keys: .one, "Sets a hash field unless it exists.", .keys(hsetnx)),
-        Command("HINCRBY", 4, .hash, [.write, .fast], keys: .one, "Increments an integer hash field.", .keys(hincrby)),
-        Command("HINCRBYFLOAT", 4, .hash, [.write, .fast], keys: .one, "Increments a floating-point hash field.", .keys(hincrbyfloat)),
-        Command("HRANDFIELD", -2, .hash, [.readonly], keys: .one, "Returns random fields. Supports WITHVALUES.", .keys(hrandfield)),
+        Command("HMSET", arity: .atLeast(4), .hash, [.write, .fast], keys: .one, overwritesValue: true, "Sets hash fields.", .keys(hset)),
+        Command("HGET", arity: .exactly(3), .hash, [.readonly, .fast], keys: .one, "Returns the value of a hash field.", .keys(hget)),
+        Command(
+            "HMGET",
+            arity: .atLeast(3),
+            .hash,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns the values of several hash fields.",
+            .keys(hmget)
+        ),
+        Command("HGETALL", arity: .exactly(2), .hash, [.readonly], keys: .one, "Returns all fields and values of a hash.", hgetall),
+        Command("HDEL", arity: .atLeast(3), .hash, [.write, .fast], keys: .one, "Removes fields from a hash.", .keys(hdel)),
+        Command(
+            "HEXISTS",
+            arity: .exactly(3),
+            .hash,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns whether a hash field exists.",
+            .keys(hexists)
+        ),
+        Command("HLEN", arity: .exactly(2), .hash, [.readonly, .fast], keys: .one, "Returns the number of fields in a hash.", hlen),
+        Command("HKEYS", arity: .exactly(2), .hash, [.readonly], keys: .one, "Returns all field names of a hash.", hkeys),
+        Command("HVALS", arity: .exactly(2), .hash, [.readonly], keys: .one, "Returns all values of a hash.", hvals),
+        Command(
+            "HSTRLEN",
+            arity: .exactly(3),
+            .hash,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns the length of a hash field's value.",
+            .keys(hstrlen)
+        ),
+        Command("HSETNX", arity: .exactly(4), .hash, [.write, .fast], keys: .one, "Sets a hash field unless it exists.", .keys(hsetnx)),
+        Command("HINCRBY", arity: .exactly(4), .hash, [.write, .fast], keys: .one, "Increments an integer hash field.", .keys(hincrby)),
+        Command(
+            "HINCRBYFLOAT",
+            arity: .exactly(4),
+            .hash,
+            [.write, .fast],
+            keys: .one,
+            "Increments a floating-point hash field.",
+            .keys(hincrbyfloat)
+        ),
+        Command(
+            "HRANDFIELD",
+            arity: .atLeast(2),
+            .hash,
+            [.readonly],
+            keys: .one,
+            "Returns random fields. Supports WITHVALUES.",
+            .keys(hrandfield)
+        ),
         Command(
             "HSCAN",
-            -3,
+            arity: .atLeast(3),
             .hash,
             [.readonly],
             keys: .one,
@@ -39,7 +83,7 @@ extension Command {
 
     /// Infers the collection type from the first letter of the command name, because sets and sorted sets reuse the hash commands.
     private static func kind(_ arguments: Arguments) -> CollectionType {
-        switch arguments.withBytes(0, { Arguments.uppercased($0[0]) }) {
+        switch arguments.withBytes(0, { ASCII.uppercased($0[0]) }) {
         case UInt8(ascii: "S"):
             .set
         case UInt8(ascii: "Z"):
@@ -51,7 +95,10 @@ extension Command {
 
     static func read(_ arguments: Arguments, _ body: @escaping @Sendable (HashValue) -> Reply) -> KeyPlan {
         let kind = kind(arguments)
-        return KeyPlan(arguments.array(1), .read { state throws(CommandError) -> Reply in body(try HashValue(state.value, kind)) })
+        return KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
+            let hash = try HashValue(state.value, kind)
+            return body(hash)
+        }
     }
 
     /// Returns the action for a read command whose only argument is the key of a hash or set.
@@ -69,7 +116,8 @@ extension Command {
             throw .wrongCount(isHMSET ? "hmset" : "hset")
         }
         let fields = stride(from: 2, to: arguments.count, by: 2).map { (arguments.buffer($0), arguments.buffer($0 + 1)) }
-        return KeyPlan(arguments.array(1), .setFields(fields) { isHMSET ? .ok : .integer(Int64($0)) })
+        let operation = KeyOperation.setFields(fields) { addedCount in isHMSET ? .ok : .integer(Int64(addedCount)) }
+        return KeyPlan(arguments.array(1), operation)
     }
 
     private static func hget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -81,9 +129,9 @@ extension Command {
         KeyPlan(arguments.array(1), .fields(names(arguments)))
     }
 
-    private static let hgetall = read { .map($0.fields.flatMap { [.bytes($0.name), .bytes($0.value)] }) }
-    private static let hkeys = read { .list($0.fields.map { .bytes($0.name) }) }
-    private static let hvals = read { .list($0.fields.map { .bytes($0.value) }) }
+    private static let hgetall = read { hash in .map(hash.fields.flatMap(\.replies)) }
+    private static let hkeys = read { hash in .list(hash.nameReplies) }
+    private static let hvals = read { hash in .list(hash.fields.map { .bytes($0.value) }) }
     static let hlen = read { .integer(Int64($0.fields.count)) }
 
     static func hexists(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -97,49 +145,69 @@ extension Command {
     }
 
     static func hscan(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        let options = try ScanOptions(arguments, cursorAt: 2, scansKeys: false)
+        let options = try ScanOptions(arguments, scanning: .fields)
         let hasValues = options.wantsValues && kind(arguments) != .set
         return read(arguments) { hash in
             var steps = Glob.stepsMax
-            let fields = hash.fields.filter { options.glob?.matches(Array($0.name.readableBytesView), &steps) ?? true }
+            var fields = hash.fields
+            if let glob = options.glob {
+                fields = fields.filter { glob.matches(Array($0.name.readableBytesView), &steps) }
+            }
             if steps < 0 {
                 return .error("ERR the pattern needs more than \(Glob.stepsMax) comparisons. Use a shorter one")
             }
-            return .list([.string("0"), .list(fields.flatMap { hasValues ? [.bytes($0.name), .bytes($0.value)] : [.bytes($0.name)] })])
+
+            let items = hasValues ? fields.flatMap(\.replies) : fields.map { Reply.bytes($0.name) }
+            let finalCursor = Reply.string("0")
+            return .list([finalCursor, .list(items)])
         }
     }
 
     /// Implements `HRANDFIELD` and `SRANDMEMBER`. If the count is negative, the same field may be returned more than once.
     static func hrandfield(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard arguments.count > 2 else {
-            return read(arguments) { $0.fields.randomElement().map { .bytes($0.name) } ?? .null }
+            return read(arguments) { .value($0.fields.randomElement()?.name) }
         }
         guard let count = arguments.integer(2) else { throw .notInteger }
         let hasValues = arguments.count == 4 && arguments.has("WITHVALUES", at: 3)
         guard arguments.count == 3 || hasValues else { throw .syntax }
-        guard count > -65_536 else {
+        guard count > -repeatedFieldsEnd else {
             throw CommandError("ERR value is out of range")
         }
+
         return read(arguments) { hash in
-            let fields =
-                count < 0
-                ? (0..<Int(-count)).compactMap { _ in hash.fields.randomElement() } : Array(hash.fields.shuffled().prefix(Int(count)))
-            return hasValues ? .pairs(fields.flatMap { [.bytes($0.name), .bytes($0.value)] }) : .list(fields.map { .bytes($0.name) })
+            let fields: [HashValue.Field]
+            if count < 0 {
+                fields = (0..<Int(-count)).compactMap { _ in hash.fields.randomElement() }
+            } else {
+                fields = Array(hash.fields.shuffled().prefix(Int(count)))
+            }
+            guard hasValues else {
+                return .list(fields.map { .bytes($0.name) })
+            }
+            return .pairs(fields.flatMap(\.replies))
         }
     }
 
     private static func hsetnx(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let value = arguments.buffer(3)
-        return changeField(arguments) { old throws(CommandError) in old == nil ? (value, .integer(1)) : (nil, .integer(0)) }
+        return changeField(arguments) { old throws(CommandError) in
+            guard old == nil else { return (nil, .integer(0)) }
+            return (value, .integer(1))
+        }
     }
 
     private static func hincrby(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(3) else { throw .notInteger }
         return changeField(arguments) { old throws(CommandError) in
-            guard let old = old.map({ $0.withUnsafeReadableBytes { Arguments.integer($0) } }) ?? 0 else {
-                throw CommandError("ERR hash value is not an integer")
+            var oldNumber: Int64 = 0
+            if let old {
+                guard let parsed = old.withUnsafeReadableBytes(Arguments.integer) else {
+                    throw CommandError("ERR hash value is not an integer")
+                }
+                oldNumber = parsed
             }
-            let sum = try CheckedArithmetic.sum(old, number)
+            let sum = try CheckedArithmetic.sum(oldNumber, number)
             return (ByteBuffer(string: String(sum)), .integer(sum))
         }
     }
@@ -149,7 +217,9 @@ extension Command {
         if let number = Double(increment), !number.isFinite {
             throw CommandError("ERR value is NaN or Infinity")
         }
+        // Reject an invalid increment before the key is read.
         _ = try CheckedArithmetic.sum("0", increment)
+
         return changeField(arguments) { old throws(CommandError) in
             do throws(CommandError) {
                 let sum = try CheckedArithmetic.sum(old.map { String(buffer: $0) } ?? "0", increment)
@@ -178,7 +248,10 @@ extension Command {
 
     static func hdel(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let names = Set(names(arguments))
-        return change(arguments) { hash throws(CommandError) in .integer(Int64(hash.remove(names))) }
+        return change(arguments) { hash throws(CommandError) in
+            let removedCount = hash.remove(names)
+            return .integer(Int64(removedCount))
+        }
     }
 
     static func change(_ arguments: Arguments, _ body: @escaping @Sendable (inout HashValue) throws(CommandError) -> Reply) -> KeyPlan {
@@ -186,12 +259,12 @@ extension Command {
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
             var hash = try HashValue(state.value, kind)
             let reply = try body(&hash)
-            if hash.isChanged {
-                if hash.fields.isEmpty {
-                    state.remove()
-                } else {
-                    try state.replace(hash.bytes, kind)
-                }
+            guard hash.isChanged else { return reply }
+
+            if hash.fields.isEmpty {
+                state.remove()
+            } else {
+                try state.replace(hash.bytes, kind)
             }
             return reply
         }
@@ -202,9 +275,7 @@ extension KeyOperation {
     static func fields(_ names: [ByteBuffer]) -> KeyOperation {
         .read { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
-            if names.count > 8 {
-                hash.buildIndex()
-            }
+            hash.prepareForLookups(count: names.count)
             return .list(names.map { .value(hash[$0]) })
         }
     }
@@ -218,8 +289,11 @@ extension KeyOperation {
         .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value, kind)
             var added = 0
-            for (name, value) in fields where hash.set(name, value) {
-                added += 1
+            for (name, value) in fields {
+                let isNew = hash.set(name, value)
+                if isNew {
+                    added += 1
+                }
             }
             // Adding members that are already in the set changes nothing, so the write is skipped.
             if added > 0 || kind != .set {

@@ -1,15 +1,37 @@
 internal import NIOCore
 
+/// The commands that work on keys of any type.
 extension Command {
+    /// The length of the longest string for which Redis reports the `embstr` encoding.
+    private static let embeddedStringBytesMax = 44
+    /// The estimate of an entry's metadata that `MEMORY USAGE` adds to the key and the value.
+    private static let entryOverheadBytes = 64
+
     static let generic: [Command] = [
-        Command("DEL", -2, .generic, [.write], keys: .all, "Removes keys and returns how many existed.", .keys(del)),
-        Command("UNLINK", -2, .generic, [.write, .fast], keys: .all, "Same as DEL.", .keys(del)),
-        Command("EXISTS", -2, .generic, [.readonly, .fast], keys: .all, "Returns how many of the keys exist.", .keys(exists)),
-        Command("TOUCH", -2, .generic, [.readonly, .fast], keys: .all, "Same as EXISTS.", .keys(exists)),
-        Command("TYPE", 2, .generic, [.readonly, .fast], keys: .one, "Returns string, hash, list, set, zset or none.", .keys(type)),
+        Command("DEL", arity: .atLeast(2), .generic, [.write], keys: .all, "Removes keys and returns how many existed.", .keys(del)),
+        Command("UNLINK", arity: .atLeast(2), .generic, [.write, .fast], keys: .all, "Same as DEL.", .keys(del)),
+        Command(
+            "EXISTS",
+            arity: .atLeast(2),
+            .generic,
+            [.readonly, .fast],
+            keys: .all,
+            "Returns how many of the keys exist.",
+            .keys(exists)
+        ),
+        Command("TOUCH", arity: .atLeast(2), .generic, [.readonly, .fast], keys: .all, "Same as EXISTS.", .keys(exists)),
+        Command(
+            "TYPE",
+            arity: .exactly(2),
+            .generic,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns string, hash, list, set, zset or none.",
+            .keys(type)
+        ),
         Command(
             "EXPIRE",
-            -3,
+            arity: .atLeast(3),
             .generic,
             [.write, .fast],
             keys: .one,
@@ -18,7 +40,7 @@ extension Command {
         ),
         Command(
             "PEXPIRE",
-            -3,
+            arity: .atLeast(3),
             .generic,
             [.write, .fast],
             keys: .one,
@@ -27,42 +49,89 @@ extension Command {
         ),
         Command(
             "EXPIREAT",
-            -3,
+            arity: .atLeast(3),
             .generic,
             [.write, .fast],
             keys: .one,
             "Sets a key's expiry as a Unix time in seconds.",
-            expire(.seconds, isAbsolute: true)
+            expire(.seconds, since: .unixEpoch)
         ),
         Command(
             "PEXPIREAT",
-            -3,
+            arity: .atLeast(3),
             .generic,
             [.write, .fast],
             keys: .one,
             "Sets a key's expiry as a Unix time in milliseconds.",
-            expire(.milliseconds, isAbsolute: true)
+            expire(.milliseconds, since: .unixEpoch)
         ),
-        Command("PERSIST", 2, .generic, [.write, .fast], keys: .one, "Removes a key's expiry.", .keys(persist)),
-        Command("TTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in seconds.", ttl),
-        Command("PTTL", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in milliseconds.", pttl),
-        Command("EXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix seconds.", expiretime),
-        Command("PEXPIRETIME", 2, .generic, [.readonly, .fast], keys: .one, "Returns a key's expiry in Unix milliseconds.", pexpiretime),
+        Command("PERSIST", arity: .exactly(2), .generic, [.write, .fast], keys: .one, "Removes a key's expiry.", .keys(persist)),
+        Command("TTL", arity: .exactly(2), .generic, [.readonly, .fast], keys: .one, "Returns a key's remaining TTL in seconds.", ttl),
+        Command(
+            "PTTL",
+            arity: .exactly(2),
+            .generic,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns a key's remaining TTL in milliseconds.",
+            pttl
+        ),
+        Command(
+            "EXPIRETIME",
+            arity: .exactly(2),
+            .generic,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns a key's expiry in Unix seconds.",
+            expiretime
+        ),
+        Command(
+            "PEXPIRETIME",
+            arity: .exactly(2),
+            .generic,
+            [.readonly, .fast],
+            keys: .one,
+            "Returns a key's expiry in Unix milliseconds.",
+            pexpiretime
+        ),
         Command(
             "SCAN",
-            -2,
+            arity: .atLeast(2),
             .generic,
             [.readonly],
             "Iterates over keys with a cursor. Supports MATCH, COUNT and TYPE.",
             .database(KeyListing.scan)
         ),
-        Command("KEYS", 2, .generic, [.readonly], "Returns all keys that match a pattern.", .database(KeyListing.keys)),
-        Command("RANDOMKEY", 1, .generic, [.readonly], "Returns a random key.", .database(KeyListing.randomkey)),
-        Command("RENAME", 3, .generic, [.write], keys: .two, "Renames a key.", .work(rename)),
-        Command("RENAMENX", 3, .generic, [.write, .fast], keys: .two, "Renames a key unless the target exists.", .work(rename)),
-        Command("COPY", -3, .generic, [.write], keys: .two, "Copies a value to another key. Supports DB and REPLACE.", .work(copy)),
-        Command("OBJECT", -2, .generic, [.readonly], "Supports ENCODING and REFCOUNT.", .work(object)),
-        Command("MEMORY", -2, .server, [.readonly], "USAGE returns the size of a key and its value in bytes.", .work(memory)),
+        Command("KEYS", arity: .exactly(2), .generic, [.readonly], "Returns all keys that match a pattern.", .database(KeyListing.keys)),
+        Command("RANDOMKEY", arity: .exactly(1), .generic, [.readonly], "Returns a random key.", .database(KeyListing.randomkey)),
+        Command("RENAME", arity: .exactly(3), .generic, [.write], keys: .two, "Renames a key.", .work(rename)),
+        Command(
+            "RENAMENX",
+            arity: .exactly(3),
+            .generic,
+            [.write, .fast],
+            keys: .two,
+            "Renames a key unless the target exists.",
+            .work(rename)
+        ),
+        Command(
+            "COPY",
+            arity: .atLeast(3),
+            .generic,
+            [.write],
+            keys: .two,
+            "Copies a value to another key. Supports DB and REPLACE.",
+            .work(copy)
+        ),
+        Command("OBJECT", arity: .atLeast(2), .generic, [.readonly], "Supports ENCODING and REFCOUNT.", .work(object)),
+        Command(
+            "MEMORY",
+            arity: .atLeast(2),
+            .server,
+            [.readonly],
+            "USAGE returns the size of a key and its value in bytes.",
+            .work(memory)
+        ),
     ]
 
     // MARK: Renaming and copying
@@ -71,11 +140,11 @@ extension Command {
         let source = DatabaseKey(arguments.array(1), in: session.database)
         let target = DatabaseKey(arguments.array(2), in: session.database)
         let replaces = !arguments.has("RENAMENX", at: 0)
-        return .atomic(
-            .transfer(from: source, to: target, replaces: replaces, removesSource: true) { exists, isMoved in
-                !exists ? .error("ERR no such key") : replaces ? .ok : .bool(isMoved)
-            }
-        )
+        let command = AtomicCommand.transfer(from: source, to: target, replaces: replaces, removesSource: true) { exists, isMoved in
+            guard exists else { return .error("ERR no such key") }
+            return replaces ? .ok : .bool(isMoved)
+        }
+        return .atomic(command)
     }
 
     private static func copy(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
@@ -107,21 +176,34 @@ extension Command {
 
     private static func inspectValue(_ arguments: Arguments, _ session: Session, _ body: @escaping @Sendable (ByteBuffer) -> Reply) -> Work
     {
-        .keys(.read(arguments.array(2)) { $0.value.map(body) ?? .null }, database: session.database)
+        let plan = KeyPlan.read(arguments.array(2)) { state in
+            guard let value = state.value else { return .null }
+            return body(value)
+        }
+        return .keys(plan, database: session.database)
+    }
+
+    /// Returns the name of the encoding that Redis would use for the value.
+    private static func encoding(of value: ByteBuffer) -> String {
+        switch CollectionType(of: value) {
+        case .list:
+            return "quicklist"
+        case .zset:
+            return "skiplist"
+        case .hash, .set:
+            return "hashtable"
+        case nil:
+            if value.withUnsafeReadableBytes(Arguments.integer) != nil {
+                return "int"
+            }
+            return value.readableBytes <= embeddedStringBytesMax ? "embstr" : "raw"
+        }
     }
 
     private static func object(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("ENCODING", 3):
-            return inspectValue(arguments, session) { value in
-                if let kind = CollectionType(of: value) {
-                    return .string(kind == .list ? "quicklist" : kind == .zset ? "skiplist" : "hashtable")
-                }
-                if value.withUnsafeReadableBytes({ Arguments.integer($0) }) != nil {
-                    return .string("int")
-                }
-                return .string(value.readableBytes <= 44 ? "embstr" : "raw")
-            }
+            return inspectValue(arguments, session) { .string(encoding(of: $0)) }
         case ("REFCOUNT", 3):
             return inspectValue(arguments, session) { _ in .integer(1) }
         case ("FREQ", 3), ("IDLETIME", 3):
@@ -135,7 +217,7 @@ extension Command {
         switch (arguments.text(1).uppercased(), arguments.count) {
         case ("USAGE", 3), ("USAGE", 5):
             let keyBytes = arguments.byteCount(2)
-            return inspectValue(arguments, session) { .integer(Int64(keyBytes + $0.readableBytes + 64)) }
+            return inspectValue(arguments, session) { .integer(Int64(keyBytes + $0.readableBytes + entryOverheadBytes)) }
         case ("DOCTOR", _), ("MALLOC-STATS", _), ("PURGE", _), ("STATS", _):
             throw CommandError("NOTSUPPORTED PeerCache does not provide these statistics. Use INFO memory")
         default:
@@ -144,7 +226,8 @@ extension Command {
     }
 
     private static func multiKeyPlan(_ arguments: Arguments, _ operation: KeyOperation) -> KeyPlan {
-        KeyPlan((1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: operation) }, .sum)
+        let steps = (1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: operation) }
+        return KeyPlan(steps, .sum)
     }
 
     private static func del(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -156,20 +239,24 @@ extension Command {
     }
 
     private static func type(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan.read(arguments.array(1)) { .status($0.value.map(CollectionType.type) ?? "none") }
+        KeyPlan.read(arguments.array(1)) { state in
+            guard let value = state.value else { return .status("none") }
+            return .status(CollectionType.type(of: value))
+        }
     }
 
     // MARK: Expiry
 
-    private static func expire(_ unit: Expiry.Unit, isAbsolute: Bool = false) -> Action {
-        .keys { arguments throws(CommandError) in try expire(arguments, unit, isAbsolute: isAbsolute) }
+    private static func expire(_ unit: Expiry.Unit, since origin: Expiry.Origin = .now) -> Action {
+        .keys { arguments throws(CommandError) in try expire(arguments, unit, since: origin) }
     }
 
-    private static func expire(_ arguments: Arguments, _ unit: Expiry.Unit, isAbsolute: Bool) throws(CommandError) -> KeyPlan {
+    private static func expire(_ arguments: Arguments, _ unit: Expiry.Unit, since origin: Expiry.Origin) throws(CommandError) -> KeyPlan {
         guard let number = arguments.integer(2) else { throw .notInteger }
-        guard let ttl = Expiry.ttl(number, unit, isAbsolute: isAbsolute) else {
+        guard let ttl = Expiry.ttl(number, unit, since: origin) else {
             throw CommandError("ERR invalid expire time in '\(arguments.text(0).lowercased())' command")
         }
+
         var conditions: Set<Expiry.Condition> = []
         for index in 3..<arguments.count {
             guard let condition = Expiry.Condition(rawValue: arguments.text(index).uppercased()) else {
@@ -183,6 +270,7 @@ extension Command {
         guard !conditions.isSuperset(of: [.ifLater, .ifSooner]) else {
             throw CommandError("ERR GT and LT options at the same time are not compatible")
         }
+
         return KeyPlan.change(arguments.array(1)) { [conditions] state throws(CommandError) in
             guard state.exists, conditions.allSatisfy({ $0.allows(ttl, insteadOf: state.explicitTTL) }) else {
                 return .integer(0)
@@ -203,18 +291,24 @@ extension Command {
     /// Returns the action for a command that reports a key's expiry. `number` computes the reply from the remaining TTL in milliseconds.
     private static func ttlAction(_ number: @escaping @Sendable (Int64) -> Int64) -> Action {
         let operation = KeyOperation.readTTL { state in
-            guard state.exists else {
-                return .integer(-2)
-            }
-            return .integer(state.ttl.map { number($0.milliseconds) } ?? -1)
+            guard state.exists else { return missingKeyReply }
+            guard let ttl = state.ttl else { return noExpiryReply }
+            return .integer(number(ttl.milliseconds))
         }
         return .keys { KeyPlan($0.array(1), operation) }
     }
 
-    private static let ttl = ttlAction { ($0 + 500) / 1000 }
+    private static let missingKeyReply = Reply.integer(-2)
+    private static let noExpiryReply = Reply.integer(-1)
+
+    private static let ttl = ttlAction { nearestSecond(toMilliseconds: $0) }
     private static let pttl = ttlAction { $0 }
-    private static let expiretime = ttlAction { (Expiry.now + $0 + 500) / 1000 }
+    private static let expiretime = ttlAction { nearestSecond(toMilliseconds: Expiry.now + $0) }
     private static let pexpiretime = ttlAction { Expiry.now + $0 }
+
+    private static func nearestSecond(toMilliseconds milliseconds: Int64) -> Int64 {
+        (milliseconds + 500) / 1000
+    }
 }
 
 extension Expiry {
@@ -229,22 +323,27 @@ extension Expiry {
         func allows(_ new: Duration, insteadOf old: Duration?) -> Bool {
             switch self {
             case .ifNone:
-                old == nil
+                return old == nil
             case .ifSome:
-                old != nil
+                return old != nil
             case .ifLater:
-                old.map { new > $0 } ?? false
+                guard let old else { return false }
+                return new > old
             case .ifSooner:
-                old.map { new < $0 } ?? true
+                guard let old else { return true }
+                return new < old
             }
         }
     }
 }
 
 extension Duration {
+    /// The number of whole milliseconds. On overflow, the result is a large value to which the current time can still be added.
     var milliseconds: Int64 {
+        let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
         let (seconds, attoseconds) = components
         let (whole, isTooLarge) = seconds.multipliedReportingOverflow(by: 1000)
-        return isTooLarge ? .max / 2 : whole + attoseconds / 1_000_000_000_000_000
+        guard !isTooLarge else { return .max / 2 }
+        return whole + attoseconds / attosecondsPerMillisecond
     }
 }

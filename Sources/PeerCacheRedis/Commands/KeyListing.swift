@@ -16,14 +16,21 @@ enum KeyListing {
     }
 
     static func scan(_ arguments: Arguments, _ session: Session, _ server: RedisServer) async throws -> Reply {
-        let options = try ScanOptions(arguments, cursorAt: 1, scansKeys: true)
+        let options = try ScanOptions(arguments, scanning: .keys)
         let store = server.store(session.database)
         let page = try await store.keys(from: options.cursor)
-        var found = options.glob.map { glob in page.keys.filter { glob.matches($0) } } ?? page.keys
+
+        var found = page.keys
+        if let glob = options.glob {
+            found = found.filter { glob.matches($0) }
+        }
         if let type = options.type {
             found = try await filterByType(found, of: type, in: store)
         }
-        return .list([.string("\(page.next ?? 0)"), .list(found.map { .bytes(ByteBuffer(bytes: $0)) })])
+
+        let nextCursor = Reply.string("\(page.next ?? 0)")
+        let keys = Reply.list(found.map { .bytes(ByteBuffer(bytes: $0)) })
+        return .list([nextCursor, keys])
     }
 
     /// Filters keys by type. This reads their values, because the type is not stored anywhere else.
@@ -31,7 +38,8 @@ enum KeyListing {
         var matching: [[UInt8]] = []
         for first in stride(from: 0, to: keys.count, by: typeLookupBatchSize) {
             let batch = Array(keys[first..<min(first + typeLookupBatchSize, keys.count)])
-            for (key, value) in zip(batch, try await store.getMany(batch)) where value.map(CollectionType.type) == type {
+            let values = try await store.getMany(batch)
+            for (key, value) in zip(batch, values) where value.map(CollectionType.type) == type {
                 matching.append(key)
             }
         }
@@ -88,27 +96,35 @@ enum KeyListing {
 
 /// The cursor and the options of `SCAN`, or of its variants for hashes and sets.
 struct ScanOptions: Sendable {
+    enum Subject {
+        /// The keys of a database. The command accepts `TYPE`.
+        case keys
+        /// The fields of a collection, whose key precedes the cursor. The command accepts `NOVALUES`.
+        case fields
+    }
+
     let cursor: Int
     private(set) var glob: Glob?
     private(set) var type: String?
     private(set) var wantsValues = true
 
-    /// - Parameter scansKeys: Whether the command is `SCAN`, which accepts `TYPE`. Its variants accept `NOVALUES` instead.
-    init(_ arguments: Arguments, cursorAt position: Int, scansKeys: Bool) throws(CommandError) {
+    init(_ arguments: Arguments, scanning subject: Subject) throws(CommandError) {
+        let position = subject == .keys ? 1 : 2
         guard let number = arguments.integer(position), let cursor = Int(exactly: number), cursor >= 0 else {
             throw CommandError("ERR invalid cursor")
         }
         self.cursor = cursor
-        var rest = position + 1..<arguments.count
+
+        var rest = (position + 1)..<arguments.count
         while let index = rest.popFirst() {
-            if !scansKeys, arguments.has("NOVALUES", at: index) {
+            if subject == .fields, arguments.has("NOVALUES", at: index) {
                 wantsValues = false
             } else if arguments.has("MATCH", at: index), let valueIndex = rest.popFirst() {
                 glob = try KeyListing.pattern(arguments, at: valueIndex)
             } else if arguments.has("COUNT", at: index), let valueIndex = rest.popFirst() {
                 guard let count = arguments.integer(valueIndex) else { throw .notInteger }
                 guard count > 0 else { throw .syntax }
-            } else if scansKeys, arguments.has("TYPE", at: index), let valueIndex = rest.popFirst() {
+            } else if subject == .keys, arguments.has("TYPE", at: index), let valueIndex = rest.popFirst() {
                 type = arguments.text(valueIndex).lowercased()
             } else {
                 throw .syntax

@@ -5,17 +5,57 @@ internal import PeerCacheTransport
 /// The list commands. Only the commands needed by locks and rate limiters are supported.
 extension Command {
     static let lists: [Command] = [
-        Command("LPUSH", -3, .list, [.write, .fast], keys: .one, "Prepends elements to a list and returns its length.", .keys(push)),
-        Command("RPUSH", -3, .list, [.write, .fast], keys: .one, "Appends elements to a list and returns its length.", .keys(push)),
-        Command("LPOP", -2, .list, [.write, .fast], keys: .one, "Removes and returns the first elements of a list.", .keys(pop)),
-        Command("RPOP", -2, .list, [.write, .fast], keys: .one, "Removes and returns the last elements of a list.", .keys(pop)),
-        Command("LLEN", 2, .list, [.readonly, .fast], keys: .one, "Returns the length of a list.", .keys(llen)),
-        Command("LINDEX", 3, .list, [.readonly], keys: .one, "Returns a list element. Negative indexes count from the end.", .keys(lindex)),
-        Command("LRANGE", 4, .list, [.readonly], keys: .one, "Returns a range of list elements.", .keys(lrange)),
-        Command("LTRIM", 4, .list, [.write], keys: .one, "Trims a list to a range.", .keys(ltrim)),
+        Command(
+            "LPUSH",
+            arity: .atLeast(3),
+            .list,
+            [.write, .fast],
+            keys: .one,
+            "Prepends elements to a list and returns its length.",
+            .keys(push)
+        ),
+        Command(
+            "RPUSH",
+            arity: .atLeast(3),
+            .list,
+            [.write, .fast],
+            keys: .one,
+            "Appends elements to a list and returns its length.",
+            .keys(push)
+        ),
+        Command(
+            "LPOP",
+            arity: .atLeast(2),
+            .list,
+            [.write, .fast],
+            keys: .one,
+            "Removes and returns the first elements of a list.",
+            .keys(pop)
+        ),
+        Command(
+            "RPOP",
+            arity: .atLeast(2),
+            .list,
+            [.write, .fast],
+            keys: .one,
+            "Removes and returns the last elements of a list.",
+            .keys(pop)
+        ),
+        Command("LLEN", arity: .exactly(2), .list, [.readonly, .fast], keys: .one, "Returns the length of a list.", .keys(llen)),
+        Command(
+            "LINDEX",
+            arity: .exactly(3),
+            .list,
+            [.readonly],
+            keys: .one,
+            "Returns a list element. Negative indexes count from the end.",
+            .keys(lindex)
+        ),
+        Command("LRANGE", arity: .exactly(4), .list, [.readonly], keys: .one, "Returns a range of list elements.", .keys(lrange)),
+        Command("LTRIM", arity: .exactly(4), .list, [.write], keys: .one, "Trims a list to a range.", .keys(ltrim)),
         Command(
             "BLPOP",
-            -3,
+            arity: .atLeast(3),
             .list,
             [.write, .isForbiddenInMulti],
             keys: .allButLast,
@@ -25,7 +65,10 @@ extension Command {
     ]
 
     private static func read(_ arguments: Arguments, _ body: @escaping @Sendable ([ByteBuffer]) -> Reply) -> KeyPlan {
-        KeyPlan.read(arguments.array(1)) { state throws(CommandError) in body(try CollectionType.list.elements(of: state.value)) }
+        KeyPlan.read(arguments.array(1)) { state throws(CommandError) in
+            let list = try CollectionType.list.elements(of: state.value)
+            return body(list)
+        }
     }
 
     /// Returns a plan that modifies a list. The list is only written if `body` changes the number of elements.
@@ -43,15 +86,28 @@ extension Command {
         }
     }
 
-    private static func isLeft(_ arguments: Arguments) -> Bool {
-        arguments.withBytes(0) { Arguments.uppercased($0[0]) == UInt8(ascii: "L") }
+    /// The end of a list on which a command works.
+    private enum ListEnd: Sendable {
+        case left
+        case right
+
+        /// Reads the end from the first letter of the command name, as in `LPUSH` and `RPUSH`.
+        init(_ arguments: Arguments) {
+            let firstLetter = arguments.withBytes(0) { ASCII.uppercased($0[0]) }
+            self = firstLetter == UInt8(ascii: "L") ? .left : .right
+        }
     }
 
     private static func push(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let elements = (2..<arguments.count).map { arguments.buffer($0) }
-        let isLeft = isLeft(arguments)
+        let end = ListEnd(arguments)
         return change(arguments.array(1)) { list in
-            list = isLeft ? elements.reversed() + list : list + elements
+            switch end {
+            case .left:
+                list.insert(contentsOf: elements.reversed(), at: 0)
+            case .right:
+                list.append(contentsOf: elements)
+            }
             return .integer(Int64(list.count))
         }
     }
@@ -60,33 +116,42 @@ extension Command {
         guard arguments.count <= 3 else {
             throw .wrongCount(arguments.text(0))
         }
+        let end = ListEnd(arguments)
         guard arguments.count == 3 else {
-            return pop(arguments.array(1), isLeft: isLeft(arguments))
+            return pop(arguments.array(1), from: end)
         }
         guard let count = arguments.integer(2), count >= 0 else {
             throw CommandError("ERR value is out of range, must be positive")
         }
-        let isLeft = isLeft(arguments)
+
         return change(arguments.array(1)) { list in
             if list.isEmpty {
                 return .nullList
             }
-            let popped = isLeft ? Array(list.prefix(Int(count))) : list.suffix(Int(count)).reversed()
-            if isLeft {
+            let popped: [ByteBuffer]
+            switch end {
+            case .left:
+                popped = Array(list.prefix(Int(count)))
                 list.removeFirst(popped.count)
-            } else {
+            case .right:
+                popped = list.suffix(Int(count)).reversed()
                 list.removeLast(popped.count)
             }
             return .list(popped.map { .bytes($0) })
         }
     }
 
-    private static func pop(_ key: [UInt8], isLeft: Bool) -> KeyPlan {
+    private static func pop(_ key: [UInt8], from end: ListEnd) -> KeyPlan {
         change(key) { list in
             if list.isEmpty {
                 return .null
             }
-            return .bytes(isLeft ? list.removeFirst() : list.removeLast())
+            switch end {
+            case .left:
+                return .bytes(list.removeFirst())
+            case .right:
+                return .bytes(list.removeLast())
+            }
         }
     }
 
@@ -104,7 +169,10 @@ extension Command {
 
     private static func lrange(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let range = try IndexRange(arguments)
-        return read(arguments) { .list($0[range.of($0.count)].map { .bytes($0) }) }
+        return read(arguments) { list in
+            let selected = list[range.of(list.count)]
+            return .list(selected.map { .bytes($0) })
+        }
     }
 
     private static func ltrim(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -117,6 +185,10 @@ extension Command {
 
     /// The maximum number of keys in one `BLPOP`. The limit exists because every key is polled ten times per second.
     private static let blockingKeysMax = 64
+    private static let blockingSecondsEnd = 1e9
+    /// The pause between two polls doubles from the first value up to the second.
+    private static let firstPollNanoseconds: Int64 = 5_000_000
+    private static let pollNanosecondsMax: Int64 = 100_000_000
 
     /// Returns a command that pops from the first non-empty list. Its reply is null if all lists are empty.
     private static func popFirst(of keys: [DatabaseKey]) -> AtomicCommand {
@@ -124,7 +196,7 @@ extension Command {
             keys: keys,
             body: { space throws(AtomicCommand.Interruption) in
                 for key in keys {
-                    let reply = try space.run(pop(key.bytes, isLeft: true), in: key.database)
+                    let reply = try space.run(pop(key.bytes, from: .left), in: key.database)
                     if reply != .null {
                         return reply.isError ? reply : .list([.bytes(ByteBuffer(bytes: key.bytes)), reply])
                     }
@@ -141,31 +213,34 @@ extension Command {
         }
         let keys = (1..<arguments.count - 1).map { arguments.array($0) }
         let id = session.id
-        guard let seconds = Double(arguments.text(arguments.count - 1)), abs(seconds) < 1e9 else {
+        guard let seconds = Double(arguments.text(arguments.count - 1)), abs(seconds) < blockingSecondsEnd else {
             throw CommandError("ERR timeout is not a float or out of range")
         }
         guard seconds >= 0 else {
             throw CommandError("ERR timeout is negative")
         }
+
         let command = popFirst(of: keys.map { DatabaseKey($0, in: session.database) })
         let deadline = seconds == 0 ? Int64.max : ClusterClock.monotonicNanoseconds + Int64(seconds * 1e9)
         // As in Redis, the client's later commands wait for this one, regardless of their keys.
-        return .task(.all) {
-            var pause: Int64 = 5_000_000
-            while true {
-                guard !Task.isCancelled, server.clients.withLock({ $0[id] != nil }) else {
-                    return .error("TRYAGAIN the server is stopping")
-                }
-                let reply = await AtomicRunner.run(command, on: server)
-                if reply != .null {
-                    return reply
-                }
-                let remaining = deadline - ClusterClock.monotonicNanoseconds
-                guard remaining > 0 else { return .nullList }
-                try? await ClusterClock.sleep(for: .nanoseconds(min(pause, remaining)))
-                pause = min(2 * pause, 100_000_000)
+        return .task(.all) { await poll(command, until: deadline, sessionID: id, server) }
+    }
+
+    /// Runs the command repeatedly until it returns something other than null, the deadline passes, or the client is gone.
+    private static func poll(_ command: AtomicCommand, until deadline: Int64, sessionID: Int64, _ server: RedisServer) async -> Reply {
+        var pause = firstPollNanoseconds
+        while !Task.isCancelled, server.clients.withLock({ $0[sessionID] != nil }) {
+            let reply = await AtomicRunner.run(command, on: server)
+            if reply != .null {
+                return reply
             }
+
+            let remaining = deadline - ClusterClock.monotonicNanoseconds
+            guard remaining > 0 else { return .nullList }
+            try? await ClusterClock.sleep(for: .nanoseconds(min(pause, remaining)))
+            pause = min(2 * pause, pollNanosecondsMax)
         }
+        return .error("TRYAGAIN the server is stopping")
     }
 }
 
@@ -180,12 +255,20 @@ struct IndexRange: Sendable {
         self.last = last
     }
 
+    /// Returns the selected positions in a collection of `count` elements.
     func of(_ count: Int) -> Range<Int> {
-        func position(_ index: Int64) -> Int {
-            Int(max(0, min(Int64(count), index < 0 ? Int64(count) + max(index, -Int64(count) - 1) : index)))
-        }
-        let start = position(first)
-        let end = last < -Int64(count) ? 0 : min(count, position(last) + 1)
+        let start = Self.position(of: first, count: count)
+        let endsBeforeFirstElement = last < -Int64(count)
+        guard !endsBeforeFirstElement else { return start..<start }
+
+        let end = min(count, Self.position(of: last, count: count) + 1)
         return start..<max(start, end)
+    }
+
+    /// Resolves a negative index, and clamps the result to `0...count`.
+    private static func position(of index: Int64, count: Int) -> Int {
+        let count = Int64(count)
+        let resolved = index < 0 ? count + index : index
+        return Int(max(0, min(count, resolved)))
     }
 }

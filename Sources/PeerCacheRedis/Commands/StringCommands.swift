@@ -1,12 +1,13 @@
 internal import CPeerCacheRedis
 internal import NIOCore
 
+/// The commands for strings, including those that treat a string as a number.
 extension Command {
     static let strings: [Command] = [
-        Command("GET", 2, .string, [.readonly, .fast], keys: .one, "Returns the value of a key.", .keys(get)),
+        Command("GET", arity: .exactly(2), .string, [.readonly, .fast], keys: .one, "Returns the value of a key.", .keys(get)),
         Command(
             "SET",
-            -3,
+            arity: .atLeast(3),
             .string,
             [.write],
             keys: .one,
@@ -16,7 +17,7 @@ extension Command {
         ),
         Command(
             "SETEX",
-            4,
+            arity: .exactly(4),
             .string,
             [.write],
             keys: .one,
@@ -26,7 +27,7 @@ extension Command {
         ),
         Command(
             "PSETEX",
-            4,
+            arity: .exactly(4),
             .string,
             [.write],
             keys: .one,
@@ -34,10 +35,10 @@ extension Command {
             "Stores a value with a TTL in milliseconds.",
             setex(.milliseconds, "psetex")
         ),
-        Command("SETNX", 3, .string, [.write, .fast], keys: .one, "Stores a value unless the key exists.", .keys(setnx)),
+        Command("SETNX", arity: .exactly(3), .string, [.write, .fast], keys: .one, "Stores a value unless the key exists.", .keys(setnx)),
         Command(
             "GETSET",
-            3,
+            arity: .exactly(3),
             .string,
             [.write, .fast],
             keys: .one,
@@ -45,37 +46,53 @@ extension Command {
             "Stores a value and returns the old one.",
             .keys(getset)
         ),
-        Command("GETDEL", 2, .string, [.write, .fast], keys: .one, "Removes a key and returns its value.", .keys(getdel)),
+        Command("GETDEL", arity: .exactly(2), .string, [.write, .fast], keys: .one, "Removes a key and returns its value.", .keys(getdel)),
         Command(
             "GETEX",
-            -2,
+            arity: .atLeast(2),
             .string,
             [.write, .fast],
             keys: .one,
             "Returns a value and sets its expiry: EX, PX, EXAT, PXAT or PERSIST.",
             .keys(getex)
         ),
-        Command("MGET", -2, .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
-        Command("MSET", -3, .string, [.write], keys: .pairs, overwritesValue: true, "Stores several values.", .keys(mset)),
-        Command("INCR", 2, .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
-        Command("DECR", 2, .string, [.write, .fast], keys: .one, "Decrements an integer by one.", .keys(decr)),
-        Command("INCRBY", 3, .string, [.write, .fast], keys: .one, "Increments an integer by an amount.", .keys(incrby)),
-        Command("DECRBY", 3, .string, [.write, .fast], keys: .one, "Decrements an integer by an amount.", .keys(decrby)),
-        Command("APPEND", 3, .string, [.write, .fast], keys: .one, "Appends to a value.", .keys(append)),
-        Command("INCRBYFLOAT", 3, .string, [.write, .fast], keys: .one, "Increments a floating-point number.", .keys(incrbyfloat)),
-        Command("STRLEN", 2, .string, [.readonly, .fast], keys: .one, "Returns the length of a value.", .keys(strlen)),
+        Command("MGET", arity: .atLeast(2), .string, [.readonly, .fast], keys: .all, "Returns the values of several keys.", .keys(mget)),
+        Command("MSET", arity: .atLeast(3), .string, [.write], keys: .pairs, overwritesValue: true, "Stores several values.", .keys(mset)),
+        Command("INCR", arity: .exactly(2), .string, [.write, .fast], keys: .one, "Increments an integer by one.", .keys(incr)),
+        Command("DECR", arity: .exactly(2), .string, [.write, .fast], keys: .one, "Decrements an integer by one.", .keys(decr)),
+        Command("INCRBY", arity: .exactly(3), .string, [.write, .fast], keys: .one, "Increments an integer by an amount.", .keys(incrby)),
+        Command("DECRBY", arity: .exactly(3), .string, [.write, .fast], keys: .one, "Decrements an integer by an amount.", .keys(decrby)),
+        Command("APPEND", arity: .exactly(3), .string, [.write, .fast], keys: .one, "Appends to a value.", .keys(append)),
+        Command(
+            "INCRBYFLOAT",
+            arity: .exactly(3),
+            .string,
+            [.write, .fast],
+            keys: .one,
+            "Increments a floating-point number.",
+            .keys(incrbyfloat)
+        ),
+        Command("STRLEN", arity: .exactly(2), .string, [.readonly, .fast], keys: .one, "Returns the length of a value.", .keys(strlen)),
         Command(
             "GETRANGE",
-            4,
+            arity: .exactly(4),
             .string,
             [.readonly],
             keys: .one,
             "Returns a substring. Negative offsets count from the end.",
             .keys(getrange)
         ),
-        Command("SUBSTR", 4, .string, [.readonly], keys: .one, "Same as GETRANGE.", .keys(getrange)),
-        Command("SETRANGE", 4, .string, [.write], keys: .one, "Overwrites part of a value.", .keys(setrange)),
-        Command("MSETNX", -3, .string, [.write], keys: .pairs, "Stores several values if none of the keys exists.", .work(msetnx)),
+        Command("SUBSTR", arity: .exactly(4), .string, [.readonly], keys: .one, "Same as GETRANGE.", .keys(getrange)),
+        Command("SETRANGE", arity: .exactly(4), .string, [.write], keys: .one, "Overwrites part of a value.", .keys(setrange)),
+        Command(
+            "MSETNX",
+            arity: .atLeast(3),
+            .string,
+            [.write],
+            keys: .pairs,
+            "Stores several values if none of the keys exists.",
+            .work(msetnx)
+        ),
     ]
 
     // MARK: Reading
@@ -87,7 +104,8 @@ extension Command {
     }
 
     private static let length = KeyOperation.read { state throws(CommandError) -> Reply in
-        .integer(Int64(try state.string()?.readableBytes ?? 0))
+        let length = try state.string()?.readableBytes ?? 0
+        return .integer(Int64(length))
     }
 
     private static func get(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -99,7 +117,8 @@ extension Command {
     }
 
     private static func mget(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
-        KeyPlan((1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: valueOrNull) }, .list)
+        let steps = (1..<arguments.count).map { KeyStep(key: arguments.array($0), operation: valueOrNull) }
+        return KeyPlan(steps, .list)
     }
 
     private static func getdel(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
@@ -145,58 +164,78 @@ extension Command {
 
     // MARK: Writing
 
-    private enum Condition: Sendable {
-        case ifAbsent
-        case ifPresent
+    /// The options that follow the key and the value of `SET`.
+    private struct SetOptions: Sendable {
+        enum Condition: Sendable {
+            case ifAbsent
+            case ifPresent
+        }
+
+        private(set) var ttl: Duration?
+        private(set) var keepsTTL = false
+        private(set) var condition: Condition?
+        private(set) var returnsOldValue = false
+
+        init(_ arguments: Arguments) throws(CommandError) {
+            var index = 3
+            while index < arguments.count {
+                if arguments.has("NX", at: index), condition == nil {
+                    condition = .ifAbsent
+                } else if arguments.has("XX", at: index), condition == nil {
+                    condition = .ifPresent
+                } else if arguments.has("GET", at: index) {
+                    returnsOldValue = true
+                } else if arguments.has("KEEPTTL", at: index), ttl == nil {
+                    keepsTTL = true
+                } else {
+                    guard ttl == nil, !keepsTTL else { throw .syntax }
+                    guard let parsedTTL = try Expiry.option(arguments, &index, "set") else { throw .syntax }
+                    ttl = parsedTTL
+                }
+                index += 1
+            }
+        }
+
+        /// Whether the command does not depend on the key's current state.
+        var isPlainWrite: Bool { condition == nil && !keepsTTL && !returnsOldValue }
+
+        func allowsWrite(keyExists: Bool) -> Bool {
+            switch condition {
+            case nil:
+                true
+            case .ifAbsent:
+                !keyExists
+            case .ifPresent:
+                keyExists
+            }
+        }
     }
 
     private static func set(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let key = arguments.array(1)
         let value = arguments.buffer(2)
-        if arguments.count == 3 {
-            return KeyPlan(key, .store(value, ttl: nil))
+        let options = try SetOptions(arguments)
+        if options.isPlainWrite {
+            return KeyPlan(key, .store(value, ttl: options.ttl))
         }
-        var ttl: Duration?
-        var condition: Condition?
-        var keepsTTL = false
-        var returnsOld = false
-        var index = 3
-        while index < arguments.count {
-            if arguments.has("NX", at: index), condition == nil {
-                condition = .ifAbsent
-            } else if arguments.has("XX", at: index), condition == nil {
-                condition = .ifPresent
-            } else if arguments.has("GET", at: index) {
-                returnsOld = true
-            } else if arguments.has("KEEPTTL", at: index), ttl == nil {
-                keepsTTL = true
-            } else if ttl == nil, !keepsTTL, let parsedTTL = try Expiry.option(arguments, &index, "set") {
-                ttl = parsedTTL
-            } else {
-                throw .syntax
-            }
-            index += 1
-        }
-        if condition == nil, !keepsTTL, !returnsOld {
-            return KeyPlan(key, .store(value, ttl: ttl))
-        }
-        return KeyPlan.change(key) { [ttl, condition, keepsTTL, returnsOld] state throws(CommandError) in
-            let old: Reply = returnsOld ? .value(try state.string()) : .null
-            if let condition, state.exists != (condition == .ifPresent) {
-                return old
-            }
-            if keepsTTL {
+
+        return KeyPlan.change(key) { state throws(CommandError) in
+            let old: Reply = options.returnsOldValue ? .value(try state.string()) : .null
+            guard options.allowsWrite(keyExists: state.exists) else { return old }
+
+            if options.keepsTTL {
                 state.replace(value)
             } else {
-                state.store(value, ttl: ttl)
+                state.store(value, ttl: options.ttl)
             }
-            return returnsOld ? old : .ok
+            return options.returnsOldValue ? old : .ok
         }
     }
 
     private static func setex(_ unit: Expiry.Unit, _ command: String) -> Action {
         .keys { arguments throws(CommandError) in
-            KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: try Expiry.ttl(arguments, at: 2, unit, command)))
+            let ttl = try Expiry.ttl(arguments, at: 2, unit, command)
+            return KeyPlan(arguments.array(1), .store(arguments.buffer(3), ttl: ttl))
         }
     }
 
@@ -217,12 +256,10 @@ extension Command {
         guard arguments.count % 2 == 1 else {
             throw .wrongCount("mset")
         }
-        return KeyPlan(
-            stride(from: 1, to: arguments.count, by: 2).map {
-                KeyStep(key: arguments.array($0), operation: .store(arguments.buffer($0 + 1), ttl: nil))
-            },
-            .ok
-        )
+        let steps = stride(from: 1, to: arguments.count, by: 2).map { index in
+            KeyStep(key: arguments.array(index), operation: .store(arguments.buffer(index + 1), ttl: nil))
+        }
+        return KeyPlan(steps, .ok)
     }
 
     private static func msetnx(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
@@ -311,9 +348,11 @@ extension Command {
 
     private static func incrbyfloat(_ arguments: Arguments) throws(CommandError) -> KeyPlan {
         let increment = arguments.text(2)
+        // Reject an invalid increment before the key is read.
         _ = try CheckedArithmetic.sum("0", increment)
         return KeyPlan.change(arguments.array(1)) { state throws(CommandError) in
-            let sum = try CheckedArithmetic.sum(try state.string().map { String(buffer: $0) } ?? "0", increment)
+            let old = try state.string().map { String(buffer: $0) }
+            let sum = try CheckedArithmetic.sum(old ?? "0", increment)
             state.replace(ByteBuffer(string: sum))
             return .string(sum)
         }
@@ -322,6 +361,12 @@ extension Command {
 
 /// Checked arithmetic for the increment commands.
 enum CheckedArithmetic {
+    /// The size of the buffer for a decimal sum, including the null terminator.
+    private static let decimalBytesMax = 80
+    /// The results of `peercache_add_decimals`. Any other result means that an operand is invalid.
+    private static let success: CInt = 0
+    private static let unrepresentableSum: CInt = 3
+
     static func sum(_ number: Int64, _ increment: Int64) throws(CommandError) -> Int64 {
         let (sum, isTooLarge) = number.addingReportingOverflow(increment)
         if isTooLarge {
@@ -331,12 +376,14 @@ enum CheckedArithmetic {
     }
 
     static func sum(_ number: String, _ increment: String) throws(CommandError) -> String {
-        var text = [CChar](repeating: 0, count: 80)
         guard !number.utf8.contains(0), !increment.utf8.contains(0) else { throw .notDecimal }
+
+        var text = [CChar](repeating: 0, count: decimalBytesMax)
         switch peercache_add_decimals(number, increment, &text, text.count) {
-        case 0:
-            return String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
-        case 3:
+        case success:
+            let characters = text.prefix { $0 != 0 }
+            return String(decoding: characters.map(UInt8.init(bitPattern:)), as: UTF8.self)
+        case unrepresentableSum:
             throw CommandError("ERR increment would produce NaN or Infinity")
         default:
             throw .notDecimal

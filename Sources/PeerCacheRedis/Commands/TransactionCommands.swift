@@ -1,18 +1,19 @@
+/// The commands that queue other commands and run them atomically.
 extension Command {
     static let transactions: [Command] = [
-        Command("MULTI", 1, .transactions, [.fast], "Starts a transaction.", .multi),
-        Command("EXEC", 1, .transactions, [], "Runs the queued commands atomically.", .exec),
-        Command("DISCARD", 1, .transactions, [.fast], "Discards the queued commands.", .discard),
+        Command("MULTI", arity: .exactly(1), .transactions, [.fast], "Starts a transaction.", .multi),
+        Command("EXEC", arity: .exactly(1), .transactions, [], "Runs the queued commands atomically.", .exec),
+        Command("DISCARD", arity: .exactly(1), .transactions, [.fast], "Discards the queued commands.", .discard),
         Command(
             "WATCH",
-            -2,
+            arity: .atLeast(2),
             .transactions,
             [.fast],
             keys: .all,
             "Aborts the next EXEC if any of the keys is written before it.",
             .work(watch)
         ),
-        Command("UNWATCH", 1, .transactions, [.fast], "Stops watching all keys.", .session(unwatch)),
+        Command("UNWATCH", arity: .exactly(1), .transactions, [.fast], "Stops watching all keys.", .session(unwatch)),
     ]
 
     private static func watch(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {

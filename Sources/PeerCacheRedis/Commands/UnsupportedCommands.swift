@@ -37,10 +37,15 @@ enum UnsupportedCommands {
         "monitoring or stopping the server from a client": ["DEBUG", "LOLWUT", "MONITOR", "SHUTDOWN"],
     ]
 
-    private static let featureByCommand: [String: String] = Dictionary(
-        all.flatMap { feature, names in names.map { ($0, feature) } },
-        uniquingKeysWith: { first, _ in first }
-    )
+    private static let featureByCommand: [String: String] = {
+        var featureByCommand: [String: String] = [:]
+        for (feature, names) in all {
+            for name in names {
+                featureByCommand[name] = feature
+            }
+        }
+        return featureByCommand
+    }()
 
     /// Returns the error for a command that is not in the ``CommandTable``.
     static func error(for arguments: Arguments) -> CommandError {
@@ -51,10 +56,15 @@ enum UnsupportedCommands {
         if ["ASKING", "CLUSTER", "READONLY", "READWRITE"].contains(name.uppercased()) {
             return CommandError("ERR This instance has cluster support disabled")
         }
-        var shown = ""
-        for index in 1..<max(1, arguments.count) where shown.utf8.count < 128 {
-            shown += "'\(arguments.withBytes(index) { String(decoding: $0.prefix(128 - shown.utf8.count), as: UTF8.self) })' "
+
+        let shownName = String(name.unicodeScalars.prefix(CommandError.quotedLengthMax))
+        var shownArguments = ""
+        for index in (0..<arguments.count).dropFirst() {
+            let room = CommandError.quotedLengthMax - shownArguments.utf8.count
+            guard room > 0 else { break }
+            let text = arguments.withBytes(index) { String(decoding: $0.prefix(room), as: UTF8.self) }
+            shownArguments += "'\(text)' "
         }
-        return CommandError("ERR unknown command '\(String(name.unicodeScalars.prefix(128)))', with args beginning with: \(shown)")
+        return CommandError("ERR unknown command '\(shownName)', with args beginning with: \(shownArguments)")
     }
 }

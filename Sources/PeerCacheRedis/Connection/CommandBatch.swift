@@ -32,7 +32,7 @@ extension KeyPlan {
         return switch steps[0].operation {
         case .text, .read:
             .read
-        case .store(_, let ttl) where ttl.map { $0 > .zero } ?? true:
+        case .store(_, let ttl) where !Expiry.isImmediate(ttl):
             .store(ttl: ttl)
         case .store, .remove, .change, .readTTL:
             nil

@@ -19,6 +19,10 @@ final class RedisHandler: ChannelInboundHandler {
     private static let reusedBytesMax = 4 << 10
     /// The connection is closed if the client reads none of its pending replies for this long.
     private static let writeTimeout = TimeAmount.seconds(60)
+    /// How long a closing connection waits for its last replies to be sent.
+    private static let closeTimeout = TimeAmount.seconds(10)
+    /// This much of a partially received command does not count towards the server's input limit.
+    private static let uncountedInputBytes = 64 << 10
 
     private let server: RedisServer
     private let tasks: TaskOwner
@@ -116,10 +120,11 @@ final class RedisHandler: ChannelInboundHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard event is ServerShutdownEvent else {
-            return context.fireUserInboundEventTriggered(event)
+        if event is ServerShutdownEvent {
+            startDraining(context)
+        } else {
+            context.fireUserInboundEventTriggered(event)
         }
-        startDraining(context)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -129,8 +134,8 @@ final class RedisHandler: ChannelInboundHandler {
     // MARK: Commands
 
     private var canStartCommand: Bool {
-        isWritable && blocked == nil && rollback == nil && queue.count < window && queue.waitingBytes < Self.bytesMax
-            && inFlightBytes < Self.bytesMax
+        guard isWritable, blocked == nil, rollback == nil else { return false }
+        return queue.count < window && queue.waitingBytes < Self.bytesMax && inFlightBytes < Self.bytesMax
     }
 
     /// Starts as many commands as the limits allow and sends the replies that are ready.
@@ -194,51 +199,25 @@ final class RedisHandler: ChannelInboundHandler {
             command.runWithoutLocks = { [server] in await server.runner(database).runWithoutLocks(plan) }
             perform(.atomic(command), context)
         case .keys(let plan, let database):
-            let access = queue.isEmpty ? .nothing : access(plan.steps, database)
-            guard queue.mayStart(access) else {
-                blocked = (work, access)
-                return
-            }
-            let runner = server.runner(database)
-            if queue.isEmpty, runner.writeNow(plan, session.version, to: &output) {
-                return
-            }
-            var progress = KeyRunner.Progress()
-            if let reply = runner.runNow(plan, &progress) {
-                return respond(reply)
-            }
-            let keyAccess = queue.isEmpty ? self.access(plan.steps, database) : access
-            if let kind = plan.batchKind {
-                add(plan.steps[0], to: kind, database, keyAccess)
-            } else {
-                start(keyAccess, context) { [progress] in await runner.run(plan, progress) }
-            }
+            performPlan(plan, in: database, context)
         case .atomic(let command):
             // A script can use keys that it has not declared.
-            let access = command.runsScript && command.keys.isEmpty ? .all : self.access(command.keys, isWrite: !command.isReadOnly)
+            let usesUnknownKeys = command.runsScript && command.keys.isEmpty
+            let access: ReplyQueue.Access = usesUnknownKeys ? .all : .init(command.keys, isWrite: !command.isReadOnly)
             guard queue.mayStart(access) else {
                 blocked = (work, access)
                 return
             }
             start(access, context) { [server] in await AtomicRunner.run(command, on: server) }
         case .task(let scope, let body):
-            let access = access(scope)
+            let access = ReplyQueue.Access(scope)
             guard queue.mayStart(access) else {
                 blocked = (work, access)
                 return
             }
             start(access, context, body)
         case .transaction(let transaction):
-            let changesSession = transaction.checkpoint != session.checkpoint
-            let access = changesSession ? .all : transaction.keys.map { self.access($0, isWrite: true) } ?? .all
-            guard queue.mayStart(access) else {
-                blocked = (work, access)
-                return
-            }
-            if changesSession {
-                rollback = transaction.checkpoint
-            }
-            start(access, context) { [server] in await transaction.run(server) }
+            performTransaction(transaction, context)
         case .close(let reply):
             if let reply {
                 respond(reply)
@@ -247,30 +226,51 @@ final class RedisHandler: ChannelInboundHandler {
         }
     }
 
-    private func access(_ scope: Work.KeyScope) -> ReplyQueue.Access {
-        switch scope {
-        case .nothing:
-            .nothing
-        case .all:
-            .all
-        case .some(let keys, let database, let isWrite):
-            ReplyQueue.Access(keys: keys.map { hash($0, database) }, isWrite: isWrite)
+    /// Runs a single-key or read-only command. It starts a task only if this process cannot answer at once.
+    private func performPlan(_ plan: KeyPlan, in database: Int, _ context: ChannelHandlerContext) {
+        // Nothing can conflict with the command if the queue is empty, so the keys are not hashed until a task is needed.
+        let access: ReplyQueue.Access = queue.isEmpty ? .nothing : .init(plan, database: database)
+        guard queue.mayStart(access) else {
+            blocked = (.keys(plan, database: database), access)
+            return
+        }
+
+        let runner = server.runner(database)
+        if queue.isEmpty {
+            let isAnswered = runner.writeNow(plan, session.version, to: &output)
+            if isAnswered {
+                return
+            }
+        }
+        var progress = KeyRunner.Progress()
+        if let reply = runner.runNow(plan, &progress) {
+            respond(reply)
+            return
+        }
+
+        let keyAccess = queue.isEmpty ? ReplyQueue.Access(plan, database: database) : access
+        if let kind = plan.batchKind {
+            addToBatch(plan.steps[0], kind: kind, database: database, access: keyAccess)
+        } else {
+            start(keyAccess, context) { [progress] in await runner.run(plan, progress) }
         }
     }
 
-    private func access(_ steps: [KeyStep], _ database: Int) -> ReplyQueue.Access {
-        ReplyQueue.Access(keys: steps.map { hash($0.key, database) }, isWrite: !steps.allSatisfy(\.operation.isRead))
-    }
+    private func performTransaction(_ transaction: Transaction, _ context: ChannelHandlerContext) {
+        let changesSession = transaction.checkpoint != session.checkpoint
+        var access = ReplyQueue.Access.all
+        if !changesSession, let keys = transaction.keys {
+            access = ReplyQueue.Access(keys, isWrite: true)
+        }
+        guard queue.mayStart(access) else {
+            blocked = (.transaction(transaction), access)
+            return
+        }
 
-    private func access(_ keys: [DatabaseKey], isWrite: Bool) -> ReplyQueue.Access {
-        ReplyQueue.Access(keys: keys.map { hash($0.bytes, $0.database) }, isWrite: isWrite)
-    }
-
-    private func hash(_ key: [UInt8], _ database: Int) -> Int {
-        var hasher = Hasher()
-        hasher.combine(database)
-        hasher.combine(key)
-        return hasher.finalize()
+        if changesSession {
+            rollback = transaction.checkpoint
+        }
+        start(access, context) { [server] in await transaction.run(server) }
     }
 
     private func respond(_ reply: Reply) {
@@ -284,17 +284,22 @@ final class RedisHandler: ChannelInboundHandler {
     private func start(_ access: ReplyQueue.Access, _ context: ChannelHandlerContext, _ body: @escaping @Sendable () async -> Reply) {
         let byteCount = parser.command.bytes.readableBytes
         inFlightBytes += byteCount
-        start([queue.start(access, session.version)], byteCount, context) { [await body()] }
+        let number = queue.start(access, session.version)
+        start([number], byteCount, context) { [await body()] }
     }
 
-    private func add(_ step: KeyStep, to kind: CommandBatch.Kind, _ database: Int, _ access: ReplyQueue.Access) {
+    private func addToBatch(_ step: KeyStep, kind: CommandBatch.Kind, database: Int, access: ReplyQueue.Access) {
         let byteCount = parser.command.bytes.readableBytes
         inFlightBytes += byteCount
-        let batchIndex = batches.firstIndex { $0.kind == kind && $0.database == database }
-        if batchIndex == nil {
-            batches.append(CommandBatch(kind, database: database))
+        let number = queue.start(access, session.version)
+
+        if let index = batches.firstIndex(where: { $0.kind == kind && $0.database == database }) {
+            batches[index].append(step, number: number, byteCount: byteCount)
+        } else {
+            var batch = CommandBatch(kind, database: database)
+            batch.append(step, number: number, byteCount: byteCount)
+            batches.append(batch)
         }
-        batches[batchIndex ?? batches.count - 1].append(step, number: queue.start(access, session.version), byteCount: byteCount)
     }
 
     private func startBatches(_ context: ChannelHandlerContext) {
@@ -333,13 +338,20 @@ final class RedisHandler: ChannelInboundHandler {
 
     private func finish(_ numbers: [Int], _ replies: [Reply], _ byteCount: Int, _ context: ChannelHandlerContext) {
         inFlightBytes -= byteCount
-        if let checkpoint = rollback.take(), replies[0].isError || replies[0] == .nullList {
+        let checkpoint = rollback.take()
+        if let checkpoint, replies[0].isError || replies[0] == .nullList {
             session.restore(checkpoint, server)
         }
+
         for (number, reply) in zip(numbers, replies) {
-            window = reply.byteCount > Self.largeReplyBytes ? max(1, window / 2) : min(Self.inFlightMax, window + 1)
+            if reply.byteCount > Self.largeReplyBytes {
+                window = max(1, window / 2)
+            } else {
+                window = min(Self.inFlightMax, window + 1)
+            }
             queue.finish(number, reply)
         }
+
         guard !isClosed, let (work, access) = blocked, queue.mayStart(access) else { return }
         blocked = nil
         perform(work, context)
@@ -355,7 +367,8 @@ final class RedisHandler: ChannelInboundHandler {
             }
         }
         send(context)
-        if isDraining, !isClosed, queue.isEmpty, blocked == nil {
+        let isIdle = queue.isEmpty && blocked == nil
+        if isDraining, isIdle, !isClosed {
             close(context)
         }
     }
@@ -382,7 +395,7 @@ final class RedisHandler: ChannelInboundHandler {
         isClosed = true
         let channel = context.channel
         timeout?.cancel()
-        timeout = context.eventLoop.scheduleTask(in: .seconds(10)) { channel.close(promise: nil) }
+        timeout = context.eventLoop.scheduleTask(in: Self.closeTimeout) { channel.close(promise: nil) }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer())).whenComplete { _ in channel.close(promise: nil) }
     }
 
@@ -404,9 +417,9 @@ final class RedisHandler: ChannelInboundHandler {
         updateInputBytes(0)
     }
 
-    /// Updates this connection's share of the server's buffered input. The first 64 KiB are not counted.
+    /// Updates this connection's share of the server's buffered input.
     private func updateInputBytes(_ bytes: Int) {
-        let newCount = max(0, bytes - 64 << 10)
+        let newCount = max(0, bytes - Self.uncountedInputBytes)
         if newCount == countedBytes {
             return
         }

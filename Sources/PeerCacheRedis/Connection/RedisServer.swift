@@ -76,30 +76,37 @@ final class RedisServer: Sendable {
         var session = session
         session.transaction = nil
         session.watched = nil
-        clients.withLock {
-            if $0[session.id] != nil {
-                $0[session.id] = session
+        clients.withLock { clients in
+            if clients[session.id] != nil {
+                clients[session.id] = session
             }
         }
     }
 
     /// Verifies a client's credentials. As in Redis, any password is accepted if none is configured.
     func check(user: [UInt8], password: [UInt8]) throws(CommandError) {
-        guard user.elementsEqual("default".utf8), self.password.map({ Self.matches(password, $0) }) ?? true else {
+        guard user.elementsEqual("default".utf8), accepts(password) else {
             throw CommandError("WRONGPASS invalid username-password pair or user is disabled.")
         }
     }
 
     /// Checks the password, ignoring a leading byte-order mark. A password file may start with such a mark, but clients do not send it.
-    private static func matches(_ attempt: [UInt8], _ password: [UInt8]) -> Bool {
-        isEqual(attempt, password) || (password.starts(with: "\u{FEFF}".utf8) && isEqual(attempt, Array(password.dropFirst(3))))
+    private func accepts(_ attempt: [UInt8]) -> Bool {
+        guard let password else { return true }
+        if Self.isEqual(attempt, password) {
+            return true
+        }
+        let byteOrderMark = "\u{FEFF}".utf8
+        guard password.starts(with: byteOrderMark) else { return false }
+        return Self.isEqual(attempt, Array(password.dropFirst(byteOrderMark.count)))
     }
 
     /// Compares in constant time, so that the duration does not reveal how much of the password matched.
     private static func isEqual(_ candidate: [UInt8], _ expected: [UInt8]) -> Bool {
         var difference = candidate.count ^ expected.count
         for index in expected.indices {
-            difference |= Int(expected[index] ^ (candidate.isEmpty ? 0 : candidate[index % candidate.count]))
+            let candidateByte = candidate.isEmpty ? 0 : candidate[index % candidate.count]
+            difference |= Int(expected[index] ^ candidateByte)
         }
         return difference == 0
     }

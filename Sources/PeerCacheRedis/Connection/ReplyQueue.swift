@@ -13,6 +13,12 @@ struct ReplyQueue {
         static let all = Access(coversAllKeys: true)
     }
 
+    /// How the commands in flight use a key.
+    private enum KeyUse {
+        case reading(count: Int)
+        case writing
+    }
+
     private struct Entry {
         var access: Access
         var version: RespVersion
@@ -22,8 +28,8 @@ struct ReplyQueue {
     private var entries = CircularBuffer<Entry>()
     /// The sequence number of the first entry.
     private var first = 0
-    /// Maps each key hash to the number of reads in flight, or to -1 if a write is in flight.
-    private var inFlightByKey: [Int: Int] = [:]
+    /// The use of each key by the commands in flight, by key hash.
+    private var inFlightByKey: [Int: KeyUse] = [:]
     private var running = 0
     private var runningAllKeys = 0
     /// The total size of the completed replies that are still queued.
@@ -42,7 +48,23 @@ struct ReplyQueue {
         if access.keys.isEmpty {
             return true
         }
-        return runningAllKeys == 0 && access.keys.allSatisfy { key in inFlightByKey[key].map { $0 > 0 && !access.isWrite } ?? true }
+        guard runningAllKeys == 0 else { return false }
+
+        return access.keys.allSatisfy { key in
+            switch inFlightByKey[key] {
+            case nil:
+                true
+            case .reading:
+                !access.isWrite
+            case .writing:
+                false
+            }
+        }
+    }
+
+    private func readerCount(of key: Int) -> Int {
+        guard case .reading(let count) = inFlightByKey[key] else { return 0 }
+        return count
     }
 
     /// Registers a command as in flight and returns the sequence number to pass to `finish`.
@@ -52,7 +74,7 @@ struct ReplyQueue {
             runningAllKeys += 1
         }
         for key in access.keys {
-            inFlightByKey[key] = access.isWrite ? -1 : inFlightByKey[key, default: 0] + 1
+            inFlightByKey[key] = access.isWrite ? .writing : .reading(count: readerCount(of: key) + 1)
         }
         entries.append(Entry(access: access, version: version))
         return first + entries.count - 1
@@ -68,8 +90,8 @@ struct ReplyQueue {
             runningAllKeys -= 1
         }
         for key in access.keys {
-            let left = access.isWrite ? 0 : inFlightByKey[key, default: 1] - 1
-            inFlightByKey[key] = left > 0 ? left : nil
+            let readersLeft = access.isWrite ? 0 : readerCount(of: key) - 1
+            inFlightByKey[key] = readersLeft > 0 ? .reading(count: readersLeft) : nil
         }
         entries[index].access = .nothing
         entries[index].reply = reply
@@ -87,7 +109,36 @@ struct ReplyQueue {
         guard let reply = entries.first?.reply else { return nil }
         first += 1
         waitingBytes -= reply.byteCount
-        return (reply, entries.removeFirst().version)
+        let entry = entries.removeFirst()
+        return (reply, entry.version)
+    }
+}
+
+extension ReplyQueue.Access {
+    init(_ scope: Work.KeyScope) {
+        switch scope {
+        case .nothing:
+            self = .nothing
+        case .all:
+            self = .all
+        case .some(let keys, let database, let isWrite):
+            self.init(keys: keys.map { Self.hash($0, in: database) }, isWrite: isWrite)
+        }
+    }
+
+    init(_ plan: KeyPlan, database: Int) {
+        self.init(keys: plan.steps.map { Self.hash($0.key, in: database) }, isWrite: !plan.isRead)
+    }
+
+    init(_ keys: [DatabaseKey], isWrite: Bool) {
+        self.init(keys: keys.map { Self.hash($0.bytes, in: $0.database) }, isWrite: isWrite)
+    }
+
+    private static func hash(_ key: [UInt8], in database: Int) -> Int {
+        var hasher = Hasher()
+        hasher.combine(database)
+        hasher.combine(key)
+        return hasher.finalize()
     }
 }
 
@@ -95,7 +146,10 @@ extension Reply {
     /// The size limit for a reply. Without it, a short command could request a large value thousands of times and need a huge buffer.
     static let bytesMax = 64 << 20
     static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
+    /// The size that ``byteCount`` adds for each element of a collection.
+    private static let elementOverheadBytes = 16
 
+    /// This reply, or an error if it exceeds ``bytesMax``.
     var limited: Reply { byteCount > Self.bytesMax ? .tooLong : self }
 
     /// The approximate size of the reply's payload.
@@ -108,7 +162,7 @@ extension Reply {
         case .integer, .null, .nullList:
             0
         case .list(let items), .set(let items), .map(let items), .pairs(let items):
-            items.reduce(0) { $0 + 16 + $1.byteCount }
+            items.reduce(0) { $0 + Self.elementOverheadBytes + $1.byteCount }
         }
     }
 }

@@ -14,12 +14,16 @@ struct ServerLimits: Sendable {
 
     static let lockTimeoutNanoseconds: Int64 = 2_000_000_000
     static let lockTimeoutNanosecondsPerKey: Int64 = 500_000
+    /// The time that a command always gets for one more attempt to lock its keys.
+    private static let lockAttemptNanoseconds: Int64 = 250_000_000
 
     /// Returns the monotonic time at which a command stops waiting for its key locks. The deadline always allows at least one attempt.
     /// - Parameter start: The monotonic time at which the command's timeout began.
     func lockDeadline(keyCount: Int, since start: Int64 = ClusterClock.monotonicNanoseconds) -> Int64 {
-        max(start + Self.lockTimeoutNanoseconds, ClusterClock.monotonicNanoseconds + 250_000_000)
-            + Int64(keyCount) * Self.lockTimeoutNanosecondsPerKey
+        let regularDeadline = start + Self.lockTimeoutNanoseconds
+        let earliestDeadline = ClusterClock.monotonicNanoseconds + Self.lockAttemptNanoseconds
+        let timeForKeys = Int64(keyCount) * Self.lockTimeoutNanosecondsPerKey
+        return max(regularDeadline, earliestDeadline) + timeForKeys
     }
 
     /// Returns these limits, with the value size limit lowered to `bytesMax`. A key's owner may have a lower limit than this peer.

@@ -17,7 +17,8 @@ struct Session: Sendable {
 
     /// The session's line in the output of `CLIENT INFO`.
     var infoLine: String {
-        "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(transaction.map { "\($0.parts.count)" } ?? "-1") resp=\(version.rawValue) "
+        let queuedCount = transaction?.parts.count ?? -1
+        return "id=\(id) addr=\(address) name=\(name) db=\(database) multi=\(queuedCount) resp=\(version.rawValue) "
             + "user=default lib-name=\(library) lib-ver=\(libraryVersion)"
     }
 
@@ -60,6 +61,7 @@ enum Work: Sendable {
 }
 
 extension Session {
+    /// Validates a command and turns it into work. Inside `MULTI`, the work is queued instead of being returned.
     mutating func interpret(_ arguments: Arguments, _ server: RedisServer) -> Work {
         if let problem = arguments.discardReason {
             return refuse(CommandError(problem))
@@ -74,12 +76,13 @@ extension Session {
         guard isAuthenticated || command.flags.contains(.allowedBeforeAuth) else {
             return refuse(.notAuthenticated)
         }
-        guard command.acceptsArgumentCount(count: arguments.count) else {
+        guard command.argumentCount.accepts(arguments.count) else {
             return refuse(.wrongCount(command.name))
         }
         if let work = rejectOversizedArgument(arguments, command, server) {
             return work
         }
+
         switch command.action {
         case .quit:
             return .close(.ok)
@@ -88,56 +91,76 @@ extension Session {
             server.recordSession(self)
             return .reply(.status("RESET"))
         case .multi:
-            if transaction != nil {
-                return .reply(.error("ERR MULTI calls can not be nested"))
-            }
-            transaction = Transaction(checkpoint: checkpoint)
-            return .reply(.ok)
+            return beginTransaction()
         case .discard:
-            guard let transaction else {
-                return .reply(.error("ERR DISCARD without MULTI"))
-            }
-            self.transaction = nil
-            watched = nil
-            restore(transaction.checkpoint, server)
-            return .reply(.ok)
+            return discardTransaction(server)
         case .exec:
-            guard var transaction else {
-                return .reply(.error("ERR EXEC without MULTI"))
-            }
-            transaction.watched = watched
-            self.transaction = nil
-            watched = nil
-            if transaction.hasQueueError {
-                restore(transaction.checkpoint, server)
-                return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
-            }
-            return transaction.parts.isEmpty && transaction.watched == nil ? .reply(.emptyList) : .transaction(transaction)
+            return executeTransaction(server)
         case .keys, .work, .session, .server, .database:
-            break
+            guard transaction != nil else {
+                return work(of: command, arguments, server)
+            }
+            return enqueue(command, arguments, server)
         }
-        guard var queued = transaction else {
-            return work(of: command, arguments, server)
+    }
+
+    // MARK: Transactions
+
+    private mutating func beginTransaction() -> Work {
+        guard transaction == nil else {
+            return .reply(.error("ERR MULTI calls can not be nested"))
         }
+        transaction = Transaction(checkpoint: checkpoint)
+        return .reply(.ok)
+    }
+
+    private mutating func discardTransaction(_ server: RedisServer) -> Work {
+        guard let discarded = transaction.take() else {
+            return .reply(.error("ERR DISCARD without MULTI"))
+        }
+        watched = nil
+        restore(discarded.checkpoint, server)
+        return .reply(.ok)
+    }
+
+    private mutating func executeTransaction(_ server: RedisServer) -> Work {
+        guard var queued = transaction.take() else {
+            return .reply(.error("ERR EXEC without MULTI"))
+        }
+        queued.watched = watched.take()
+
+        if queued.hasQueueError {
+            restore(queued.checkpoint, server)
+            return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
+        }
+        if queued.parts.isEmpty, queued.watched == nil {
+            return .reply(.emptyList)
+        }
+        return .transaction(queued)
+    }
+
+    private mutating func enqueue(_ command: Command, _ arguments: Arguments, _ server: RedisServer) -> Work {
         if command.flags.contains(.isForbiddenInMulti) {
             return refuse(CommandError("ERR Command not allowed inside a transaction"))
         }
         if command.name == "WATCH" {
             return .reply(.error("ERR WATCH inside MULTI is not allowed"))
         }
+
         // The command is interpreted now, so that a `SELECT` applies to the rest of the transaction.
-        transaction = nil
+        var queued = transaction.take()
         let watchedBefore = watched
         let work = work(of: command, arguments, server)
         // If the command was `UNWATCH`, undo it. A queued `UNWATCH` must not stop `EXEC` from checking the watched keys.
         watched = watchedBefore
+
         var bytes = arguments.bytes.readableBytes
         // An immediate reply has already been built and stays in memory, so it counts towards the transaction's size.
         if case .reply(let reply) = work {
             bytes += 2 * reply.byteCount
         }
         do {
-            try queued.add(work, bytes: bytes)
+            try queued?.add(work, bytes: bytes)
         } catch {
             transaction = queued
             return refuse(error)
@@ -145,6 +168,8 @@ extension Session {
         transaction = queued
         return .reply(.status("QUEUED"))
     }
+
+    // MARK: Commands
 
     private mutating func work(of command: Command, _ arguments: Arguments, _ server: RedisServer) -> Work {
         do throws(CommandError) {
@@ -201,7 +226,8 @@ extension Session {
             state.remove()
             return .error(error.text)
         }
-        return .keys(KeyPlan(keys.map { KeyStep(key: arguments.array($0), operation: removal) }, .ok), database: database)
+        let steps = keys.map { KeyStep(key: arguments.array($0), operation: removal) }
+        return .keys(KeyPlan(steps, .ok), database: database)
     }
 }
 

@@ -136,6 +136,7 @@ final class CacheStore: KeyStore {
     }
 }
 
+/// Adapts the locks on a cache's keys for the Redis commands, by translating expiries with the database's ``ExpiryPolicy``.
 private struct CacheLocks: KeyLocks {
     let keys: LockedKeys
     let expiry: ExpiryPolicy
@@ -157,7 +158,9 @@ private struct CacheLocks: KeyLocks {
     }
 
     private func translate(_ change: KeyChange, of key: [UInt8]) -> ByteCache.Change {
-        expiry.change(change, of: keys.entries[key]?.cached, hasDefaultTTL: self[key].stored?.hasDefaultTTL ?? false)
+        let entry = keys.entries[key]?.cached
+        let hasDefaultTTL = self[key].stored?.hasDefaultTTL ?? false
+        return expiry.change(change, of: entry, hasDefaultTTL: hasDefaultTTL)
     }
 
     func countReads() {

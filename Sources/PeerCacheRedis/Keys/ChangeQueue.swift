@@ -35,6 +35,7 @@ final class ChangeQueue: Sendable {
     /// The time limit for a batch, which is needed because scripts can be slow. Updates that do not start in time move to the next batch.
     private static let batchNanosecondsMax: Int64 = 20_000_000
 
+    /// Applies `body` to the key after the updates that are already queued, and returns its replies.
     func change(
         _ key: [UInt8],
         in store: any KeyStore,
@@ -42,66 +43,88 @@ final class ChangeQueue: Sendable {
         isScript: Bool = false,
         _ body: @escaping Body
     ) async throws -> [Reply] {
-        let lane = QueueKey(key: key, isScript: isScript)
+        let queue = QueueKey(key: key, isScript: isScript)
         let deadline = ClusterClock.monotonicNanoseconds + store.callTimeout
-        let wakeup = await withUnsafeContinuation { (continuation: UnsafeContinuation<Wakeup, Never>) in
-            let isFirst = waiting.withLock { waiting in
-                let isFirst = waiting[lane] == nil
-                if isFirst {
-                    waiting[lane] = []
-                } else {
-                    waiting[lane]?.append(PendingChange(body: body, deadline: deadline, continuation: continuation))
-                }
-                return isFirst
-            }
-            if isFirst {
-                continuation.resume(returning: .lead([]))
-            }
-        }
-        switch wakeup {
+        switch await enqueue(body, in: queue, deadline: deadline) {
         case .done(let result):
             return try result.get()
+
         case .lead(var followers):
-            defer { promoteNextLeader(lane, followers) }
+            defer { promoteNextLeader(of: queue, unfinished: followers) }
+            let bodies = [body] + followers.map(\.body)
             do {
-                let bodies = [body] + followers.map(\.body)
-                func decide(_ stored: StoredValue?) -> (KeyChange, [[Reply]]) {
-                    var state = KeyState(stored, limits)
-                    var replies: [[Reply]] = []
-                    let batchDeadline = ClusterClock.monotonicNanoseconds + Self.batchNanosecondsMax
-                    for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
-                        replies.append(body(&state))
-                    }
-                    return (state.change, replies)
-                }
                 // Use the deadline of the caller that leads this batch. That caller has waited longest, so its deadline is the earliest.
-                let replies = try await store.withDeadline(deadline) { try await store.changeOrRemove(key, decide) }
-                for (follower, replies) in zip(followers, replies.dropFirst()) {
-                    follower.continuation.resume(returning: .done(.success(replies)))
+                let replies = try await store.withDeadline(deadline) {
+                    try await store.changeOrRemove(key) { Self.apply(bodies, to: $0, limits) }
                 }
-                followers.removeFirst(replies.count - 1)
+                Self.complete(&followers, with: replies.dropFirst())
                 return replies[0]
             } catch {
-                // If the batch timed out without writing anything, retry the updates whose own deadlines have not passed.
-                let now = ClusterClock.monotonicNanoseconds
-                let code = (error as? PeerCacheError)?.code
-                let mayRetry = now >= deadline && (code == .peerUnreachable || code == .overloaded)
-                let failed = mayRetry ? followers.prefix { $0.deadline <= now } : followers[...]
-                for follower in failed {
-                    follower.continuation.resume(returning: .done(.failure(error)))
-                }
-                followers.removeFirst(failed.count)
+                Self.fail(&followers, with: error, batchDeadline: deadline)
                 throw error
             }
         }
     }
 
+    /// Waits until the update has run as part of another caller's batch, or until this caller must lead a batch.
+    private func enqueue(_ body: @escaping Body, in queue: QueueKey, deadline: Int64) async -> Wakeup {
+        await withUnsafeContinuation { continuation in
+            let isFirst = waiting.withLock { waiting in
+                guard waiting[queue] != nil else {
+                    waiting[queue] = []
+                    return true
+                }
+                waiting[queue]?.append(PendingChange(body: body, deadline: deadline, continuation: continuation))
+                return false
+            }
+            if isFirst {
+                continuation.resume(returning: .lead([]))
+            }
+        }
+    }
+
+    /// Runs the first update, and as many others as the time limit allows. Returns their combined change and the replies of each.
+    private static func apply(_ bodies: [Body], to stored: StoredValue?, _ limits: ServerLimits) -> (KeyChange, [[Reply]]) {
+        var state = KeyState(stored, limits)
+        var replies: [[Reply]] = []
+        let batchDeadline = ClusterClock.monotonicNanoseconds + batchNanosecondsMax
+        for body in bodies where replies.isEmpty || ClusterClock.monotonicNanoseconds < batchDeadline {
+            replies.append(body(&state))
+        }
+        return (state.change, replies)
+    }
+
+    /// Resumes and removes the followers whose updates have run.
+    private static func complete(_ followers: inout [PendingChange], with replies: ArraySlice<[Reply]>) {
+        for (follower, followerReplies) in zip(followers, replies) {
+            follower.continuation.resume(returning: .done(.success(followerReplies)))
+        }
+        followers.removeFirst(replies.count)
+    }
+
+    /// Resumes and removes the followers that fail together with their batch.
+    private static func fail(_ followers: inout [PendingChange], with error: any Error, batchDeadline: Int64) {
+        // If the batch timed out without writing anything, retry the updates whose own deadlines have not passed.
+        let now = ClusterClock.monotonicNanoseconds
+        let code = (error as? PeerCacheError)?.code
+        let wroteNothing = code == .peerUnreachable || code == .overloaded
+        var failed = followers[...]
+        if wroteNothing, now >= batchDeadline {
+            failed = followers.prefix { $0.deadline <= now }
+        }
+
+        for follower in failed {
+            follower.continuation.resume(returning: .done(.failure(error)))
+        }
+        followers.removeFirst(failed.count)
+    }
+
     /// Makes the next waiting caller the leader of a new batch. `unfinished` holds the updates that the previous batch did not complete.
-    private func promoteNextLeader(_ lane: QueueKey, _ unfinished: [PendingChange]) {
+    private func promoteNextLeader(of queue: QueueKey, unfinished: [PendingChange]) {
         let next = waiting.withLock { waiting in
-            let all = unfinished + (waiting[lane] ?? [])
+            let all = unfinished + (waiting[queue] ?? [])
             let next = Array(all.prefix(Self.batchSizeMax))
-            waiting[lane] = next.isEmpty ? nil : Array(all.dropFirst(next.count))
+            waiting[queue] = next.isEmpty ? nil : Array(all.dropFirst(next.count))
             return next
         }
         next.first?.continuation.resume(returning: .lead(Array(next.dropFirst())))

@@ -12,25 +12,33 @@ enum CollectionType: String, CaseIterable {
     /// single cached value. An oversized hash is removed, just like an oversized string.
     var keepsElementsOnOverflow: Bool { self != .hash }
 
+    private static let markerPrefix: (UInt8, UInt8) = (0x00, 0xFF)
+    /// The size of a marker, which consists of the prefix and the type's raw value.
+    private static let markerBytes = 16
+    private static let lengthPrefixBytes = MemoryLayout<UInt32>.size
+
     /// The type marker. UTF-8 text never starts with these bytes, and binary values are very unlikely to start with them.
-    private var marker: [UInt8] { [0x00, 0xFF] + Array(rawValue.utf8) }
+    private var marker: [UInt8] { [Self.markerPrefix.0, Self.markerPrefix.1] + Array(rawValue.utf8) }
 
     /// A quick check for the marker. If it returns false, the value is definitely a string.
     static func mayBeCollection(_ value: UnsafeRawBufferPointer) -> Bool {
-        value.count >= 16 && value[0] == 0x00 && value[1] == 0xFF
+        value.count >= markerBytes && (value[0], value[1]) == markerPrefix
     }
 
     /// Reads the type from the marker, or returns nil if the value is a string.
     init?(of value: ByteBuffer) {
-        guard value.withUnsafeReadableBytes(Self.mayBeCollection),
-            let kind = Self.allCases.first(where: { kind in value.withUnsafeReadableBytes { $0.starts(with: kind.marker) } })
-        else { return nil }
+        guard value.withUnsafeReadableBytes(Self.mayBeCollection) else { return nil }
+        let kind = value.withUnsafeReadableBytes { bytes in
+            Self.allCases.first { bytes.starts(with: $0.marker) }
+        }
+        guard let kind else { return nil }
         self = kind
     }
 
     /// Returns the type name that `TYPE` reports for the value.
     static func type(of value: ByteBuffer) -> String {
-        CollectionType(of: value).map { "\($0)" } ?? "string"
+        guard let kind = CollectionType(of: value) else { return "string" }
+        return "\(kind)"
     }
 
     /// Decodes the elements of a collection. A missing value has no elements.
@@ -47,8 +55,9 @@ enum CollectionType: String, CaseIterable {
     }
 
     func value(of elements: [ByteBuffer]) -> ByteBuffer {
+        let elementBytes = elements.reduce(0) { $0 + Self.lengthPrefixBytes + $1.readableBytes }
         var value = ByteBuffer()
-        value.reserveCapacity(marker.count + elements.reduce(0) { $0 + 4 + $1.readableBytes })
+        value.reserveCapacity(marker.count + elementBytes)
         value.writeBytes(marker)
         for element in elements {
             value.writeInteger(UInt32(truncatingIfNeeded: element.readableBytes))

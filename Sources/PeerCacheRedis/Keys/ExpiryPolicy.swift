@@ -17,7 +17,11 @@ struct ExpiryPolicy: Sendable {
     private static let tick = Duration.milliseconds(Tick.milliseconds)
     /// The longest time that a request or reply can be in flight. A lifetime computed from a reply can be too long by this much.
     private static let delayMax = Duration.seconds(3)
+    /// The tag that marks a TTL as explicit. Its value spells "explicit" in ASCII.
     private static let explicitTag = ValueTags([HashedTag(rawValue: 0x6578_706C_6963_6974)])
+    /// The default TTL is padded by a tick and a gap. The gap is a tenth of the TTL, within these bounds.
+    private static let gapMin = Duration.milliseconds(128)
+    private static let gapMax = Duration.milliseconds(400)
 
     private let defaultTTL: Duration?
     /// The padding added to the default TTL. An explicit TTL is padded by only 64 ms, so a value's lifetime shows which kind it has.
@@ -25,9 +29,12 @@ struct ExpiryPolicy: Sendable {
 
     init(defaultTTL: Duration?) {
         self.defaultTTL = defaultTTL
-        let ttl = defaultTTL ?? .zero
-        let gap: Duration = max(ttl / 10, .milliseconds(128))
-        defaultPadding = ttl > .zero ? Self.tick + min(gap, .milliseconds(400)) : .zero
+        if let defaultTTL, defaultTTL > .zero {
+            let gap = min(max(defaultTTL / 10, Self.gapMin), Self.gapMax)
+            defaultPadding = Self.tick + gap
+        } else {
+            defaultPadding = .zero
+        }
     }
 
     /// Returns the TTL and tags to store for a client's expiry. Pass nil to use the default TTL.
@@ -35,7 +42,8 @@ struct ExpiryPolicy: Sendable {
         guard let ttl else {
             return (defaultTTL.map { $0 + defaultPadding }, .empty)
         }
-        return (ttl + Self.tick, resemblesDefault(ttl + Self.tick) ? Self.explicitTag : .empty)
+        let paddedTTL = ttl + Self.tick
+        return (paddedTTL, resemblesDefault(paddedTTL) ? Self.explicitTag : .empty)
     }
 
     /// Converts a cache entry to the form that clients see.
@@ -44,11 +52,13 @@ struct ExpiryPolicy: Sendable {
         var value = StoredValue(value: entry.value, ttl: nil, stamp: entry.stamp)
         guard let remaining = entry.ttl else { return value }
         if let defaultTTL, entry.tags.isEmpty {
-            let lifetime = remaining + .milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
+            let age = Duration.milliseconds(Int64(readAt().milliseconds) - Int64(entry.stamp.milliseconds))
+            let lifetime = age + remaining
             let excess = lifetime - defaultTTL - defaultPadding
             value.hasDefaultTTL = excess > .zero - Self.tick && excess <= Self.delayMax
         }
-        value.ttl = max(remaining - (value.hasDefaultTTL ? defaultPadding : Self.tick), .milliseconds(1))
+        let padding = value.hasDefaultTTL ? defaultPadding : Self.tick
+        value.ttl = max(remaining - padding, .milliseconds(1))
         return value
     }
 

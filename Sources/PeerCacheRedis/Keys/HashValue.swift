@@ -2,9 +2,20 @@ internal import NIOCore
 
 /// A decoded hash, set or sorted set that commands read and modify. The members of a set are stored as field names.
 struct HashValue: Sendable {
+    struct Field: Sendable {
+        let name: ByteBuffer
+        var value: ByteBuffer
+
+        /// The name and the value, as two elements of a reply.
+        var replies: [Reply] { [.bytes(name), .bytes(value)] }
+    }
+
+    /// Up to this many lookups, searching the fields costs less than building the index.
+    private static let linearSearchesMax = 8
+
     private let kind: CollectionType
     /// The fields in insertion order.
-    private(set) var fields: [(name: ByteBuffer, value: ByteBuffer)] = []
+    private(set) var fields: [Field] = []
     private(set) var isChanged = false
     /// Maps each name to its position in `fields`. Only ``buildIndex()`` creates this index, because it costs more than a few searches.
     private var indexByName: [ByteBuffer: Int] = [:]
@@ -14,17 +25,29 @@ struct HashValue: Sendable {
         self.kind = kind
         let elements = try kind.elements(of: value)
         guard elements.count % 2 == 0 else { throw .wrongType }
-        fields = stride(from: 0, to: elements.count, by: 2).map { (elements[$0], elements[$0 + 1]) }
+        fields = stride(from: 0, to: elements.count, by: 2).map { Field(name: elements[$0], value: elements[$0 + 1]) }
     }
 
     var bytes: ByteBuffer { kind.value(of: fields.flatMap { [$0.name, $0.value] }) }
 
+    var nameReplies: [Reply] { fields.map { .bytes($0.name) } }
+
     subscript(_ name: ByteBuffer) -> ByteBuffer? {
-        indexByName.isEmpty ? fields.first { $0.name == name }?.value : indexByName[name].map { fields[$0].value }
+        if indexByName.isEmpty {
+            return fields.first { $0.name == name }?.value
+        }
+        guard let position = indexByName[name] else { return nil }
+        return fields[position].value
     }
 
-    /// Builds the name index. Call this before looking up many fields.
-    mutating func buildIndex() {
+    /// Builds the name index if `count` lookups make that worthwhile.
+    mutating func prepareForLookups(count: Int) {
+        if count > Self.linearSearchesMax {
+            buildIndex()
+        }
+    }
+
+    private mutating func buildIndex() {
         guard indexByName.isEmpty else { return }
         for (position, field) in fields.enumerated() {
             indexByName[field.name] = position
@@ -40,10 +63,11 @@ struct HashValue: Sendable {
             return false
         }
         indexByName[name] = fields.count
-        fields.append((name, value))
+        fields.append(Field(name: name, value: value))
         return true
     }
 
+    /// Removes the named fields and returns how many existed.
     mutating func remove(_ names: Set<ByteBuffer>) -> Int {
         let rest = fields.filter { !names.contains($0.name) }
         let removed = fields.count - rest.count

@@ -3,40 +3,90 @@ internal import PeerCacheCore
 
 /// The working copy of one key. Operations read and modify it, and the result is then written to the cache as a single ``KeyChange``.
 struct KeyState {
+    /// Where the key's TTL comes from, which determines how the TTL is written to the cache.
+    private enum Lifetime {
+        /// The key keeps the expiry of its stored value. The TTL is not rewritten, because each rewrite shifts the expiry slightly.
+        case unchanged(StoredLifetime)
+        /// The key gets this TTL, or the database's default TTL if this is nil.
+        case replaced(Duration?)
+        /// The key no longer expires, even if the database has a default TTL.
+        case persistent
+    }
+
+    private struct StoredLifetime {
+        let ttl: Duration?
+        let isDefault: Bool
+    }
+
+    /// TTLs are capped at this value, so that commands can add the current time to them without overflowing.
+    private static let ttlMax = Duration.milliseconds(Int64.max / 2)
+
     private(set) var value: ByteBuffer?
-    /// The remaining TTL, or nil if the key does not expire.
-    private(set) var ttl: Duration?
     /// The stamp of the write that produced the original value, or nil if the key had no value.
     let stamp: Stamp?
     let limits: ServerLimits
-    private var isChanged = false
     /// Whether a plain `SET` has replaced the value.
-    fileprivate(set) var isOverwritten = false
-    /// Whether the key keeps its original expiry time. If so, the TTL is not rewritten, because each rewrite shifts the expiry slightly.
-    private var keepsExpiry: Bool
-    private var hasDefaultTTL: Bool
-    /// Whether the key is exempt from the database's default TTL.
-    private var isPersistent: Bool
+    private(set) var isOverwritten = false
+    private var isChanged = false
+    private var lifetime: Lifetime
 
     init(_ stored: StoredValue?, _ limits: ServerLimits = .init()) {
         value = stored?.value
-        ttl = stored?.ttl
         stamp = stored?.stamp
-        keepsExpiry = stored != nil
         self.limits = limits
-        hasDefaultTTL = stored?.hasDefaultTTL ?? false
-        isPersistent = stored != nil && stored?.ttl == nil
+        if let stored {
+            lifetime = .unchanged(StoredLifetime(ttl: stored.ttl, isDefault: stored.hasDefaultTTL))
+        } else {
+            lifetime = .replaced(nil)
+        }
     }
 
     var exists: Bool { value != nil }
 
-    /// The TTL that a client has set explicitly. This is nil if the key has the database's default TTL.
-    var explicitTTL: Duration? { hasDefaultTTL ? nil : ttl }
+    /// The remaining TTL, or nil if the key has none.
+    var ttl: Duration? {
+        switch lifetime {
+        case .unchanged(let stored):
+            stored.ttl
+        case .replaced(let ttl):
+            ttl
+        case .persistent:
+            nil
+        }
+    }
 
+    /// The TTL that a client has set explicitly. This is nil if the key has the database's default TTL.
+    var explicitTTL: Duration? {
+        if case .unchanged(let stored) = lifetime, stored.isDefault {
+            return nil
+        }
+        return ttl
+    }
+
+    /// Whether the key is exempt from the database's default TTL.
+    private var isPersistent: Bool {
+        switch lifetime {
+        case .unchanged(let stored):
+            stored.ttl == nil
+        case .replaced:
+            false
+        case .persistent:
+            true
+        }
+    }
+
+    /// The write that makes the cache match this state.
     var change: KeyChange {
         guard isChanged else { return .keep }
         guard let value else { return .remove }
-        return keepsExpiry ? .replace(value) : isPersistent ? .persist(value) : .store(value, ttl: ttl)
+        switch lifetime {
+        case .unchanged:
+            return .replace(value)
+        case .replaced(let ttl):
+            return .store(value, ttl: ttl)
+        case .persistent:
+            return .persist(value)
+        }
     }
 
     /// Returns the value as a string, or throws `WRONGTYPE` if the key holds a collection.
@@ -48,18 +98,21 @@ struct KeyState {
         return value
     }
 
+    /// Replaces the value and the expiry. If the TTL has already run out, this removes the key.
     mutating func store(_ value: ByteBuffer, ttl: Duration?) {
-        // Cap the TTL so that commands can add the current time to it without overflowing.
-        let ttl = ttl.map { min($0, .milliseconds(Int64.max / 2)) }
-        if let ttl, ttl <= .zero {
-            return remove()
+        if Expiry.isImmediate(ttl) {
+            remove()
+            return
         }
         self.value = value
-        self.ttl = ttl
+        lifetime = .replaced(ttl.map { min($0, Self.ttlMax) })
         isChanged = true
-        keepsExpiry = false
-        hasDefaultTTL = false
-        isPersistent = false
+    }
+
+    /// Like ``store(_:ttl:)``, but for a plain `SET`.
+    mutating func overwrite(with value: ByteBuffer, ttl: Duration?) {
+        store(value, ttl: ttl)
+        isOverwritten = true
     }
 
     /// Replaces the value and keeps the expiry.
@@ -88,9 +141,9 @@ struct KeyState {
 
     /// Removes the expiry, including the database's default.
     mutating func persist() {
-        guard let value, !isPersistent else { return }
-        store(value, ttl: nil)
-        isPersistent = true
+        guard exists, !isPersistent else { return }
+        lifetime = .persistent
+        isChanged = true
     }
 
     /// Copies the value and expiry of another key. Returns an error and changes nothing if the value is too large for this key's owner.
@@ -100,22 +153,21 @@ struct KeyState {
             return tooLong(value.readableBytes)
         }
         store(value, ttl: source.explicitTTL)
-        isPersistent = source.isPersistent
+        if source.isPersistent {
+            lifetime = .persistent
+        }
         return nil
     }
 
     mutating func remove() {
         value = nil
-        ttl = nil
+        lifetime = .replaced(nil)
         isChanged = true
-        keepsExpiry = false
-        hasDefaultTTL = false
-        isPersistent = false
     }
 
     /// If the new value is too large, removes the key and throws. Without the removal, a client that ignores the error would keep reading
     /// the old value.
-    fileprivate mutating func checkLength() throws(CommandError) {
+    mutating func checkLength() throws(CommandError) {
         guard isChanged, let count = value?.readableBytes, count > limits.valueBytesMax else { return }
         remove()
         throw tooLong(count)
@@ -173,8 +225,7 @@ enum KeyOperation: Sendable {
             case .read(let body), .readTTL(let body):
                 return try body(state)
             case .store(let value, let ttl):
-                state.store(value, ttl: ttl)
-                state.isOverwritten = true
+                state.overwrite(with: value, ttl: ttl)
                 try state.checkLength()
                 return .ok
             case .remove:
@@ -234,27 +285,24 @@ struct KeyPlan: Sendable {
     var isRead: Bool { steps.allSatisfy(\.operation.isRead) }
 
     func combine(_ replies: [Reply]) -> Reply {
+        // If a step failed, reply with just that error, because clients would mistake an error inside a list for a value.
+        if combination != .single, let error = replies.first(where: \.isError) {
+            return error
+        }
+
         switch combination {
         case .single:
             return (replies.first ?? .null).limited
-        // If a step failed, reply with just that error, because clients would mistake an error inside a list for a value.
         case .list:
-            return replies.first(where: \.isError) ?? Reply.list(replies).limited
+            return Reply.list(replies).limited
         case .ok:
-            return replies.first(where: \.isError) ?? .ok
+            return .ok
         case .sum:
-            if let error = replies.first(where: \.isError) {
-                return error
+            var sum: Int64 = 0
+            for case .integer(let number) in replies {
+                sum += number
             }
-            return .integer(
-                replies.reduce(0) { sum, reply in
-                    if case .integer(let number) = reply {
-                        sum + number
-                    } else {
-                        sum
-                    }
-                }
-            )
+            return .integer(sum)
         }
     }
 }

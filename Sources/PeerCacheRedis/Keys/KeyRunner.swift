@@ -23,7 +23,11 @@ struct KeyRunner: Sendable {
     private static let concurrentChangesMax = 64
     /// The number of keys in the first batch of a read. At that point, the size of the values is still unknown.
     private static let initialReadBatchSize = 256
+    private static let readBatchSizeMin = 16
     private static let readBatchSizeMax = 1024
+    /// Later batches are sized so that about this many of them would fill the largest reply.
+    private static let readBatchesPerReply = 8
+    /// The size of the largest collection that is decoded on the event loop.
     private static let syncCollectionBytesMax = 4 << 10
 
     private func state(_ stored: StoredValue?) -> KeyState {
@@ -69,9 +73,10 @@ struct KeyRunner: Sendable {
         if plan.steps.count > 1 {
             progress.startStamp = store.now
         }
-        guard runNow(plan.steps, &progress.replies),
-            plan.steps.count == 1 || store.areUnchangedNow(keys(of: plan), since: progress.startStamp)
-        else { return nil }
+        let isComplete = runNow(plan.steps, &progress.replies)
+        guard isComplete else { return nil }
+        let isSnapshot = plan.steps.count == 1 || store.areUnchangedNow(keys(of: plan), since: progress.startStamp)
+        guard isSnapshot else { return nil }
         return plan.combine(progress.replies.map { $0 ?? .null })
     }
 
@@ -98,11 +103,12 @@ struct KeyRunner: Sendable {
 
     private func runNow(_ step: KeyStep) -> Reply? {
         switch step.operation {
-        case .store(let value, let ttl) where ttl.map({ $0 > .zero }) ?? true:
+        case .store(let value, let ttl) where !Expiry.isImmediate(ttl):
             return store.setNow(step.key, value, ttl: ttl) ? .ok : nil
         case .text, .read:
             var value: ByteBuffer?
-            guard store.getNow(step.key, { value = ByteBuffer(bytes: $0) }) != nil else { return nil }
+            let isPresent = store.getNow(step.key) { value = ByteBuffer(bytes: $0) }
+            guard isPresent != nil else { return nil }
             // Decoding a large collection would hold up the event loop.
             if let value, value.readableBytes > Self.syncCollectionBytesMax, CollectionType(of: value) != nil {
                 return nil
@@ -137,12 +143,22 @@ struct KeyRunner: Sendable {
         let skipsUnlockedRead = store.isStrict && !store.hasLoader
         let start = ClusterClock.monotonicNanoseconds
         let unansweredReads = store.failedReads
-        let replies = skipsUnlockedRead ? plan.steps.map { _ in Reply.null } : await run(plan.steps, progress.replies)
+        let replies: [Reply]
+        if skipsUnlockedRead {
+            replies = [Reply](repeating: .null, count: plan.steps.count)
+        } else {
+            replies = await run(plan.steps, progress.replies)
+        }
         let reply = plan.combine(replies)
+
         // The lock timeout normally starts now. However, an owner that did not answer the read will probably not answer the lock request
         // either. In that case, count the time spent on the read towards the timeout.
         let lockStart = store.failedReads == unansweredReads ? ClusterClock.monotonicNanoseconds : start
-        guard !reply.isError, await !store.areUnchanged(keys(of: plan), since: progress.startStamp) else { return reply }
+        guard !reply.isError else { return reply }
+        if await store.areUnchanged(keys(of: plan), since: progress.startStamp) {
+            return reply
+        }
+
         do {
             let keys = Array(Set(keys(of: plan)))
             let deadline = limits.lockDeadline(keyCount: keys.count, since: lockStart)
@@ -154,15 +170,22 @@ struct KeyRunner: Sendable {
             if skipsUnlockedRead {
                 locks.countReads()
             }
-            return plan.combine(
-                zip(plan.steps, replies).map { step, unlockedReply in
-                    var state = state(locks[step.key].stored)
-                    // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
-                    return !state.exists && !skipsUnlockedRead && store.hasLoader ? unlockedReply : step.operation.run(&state)
+
+            let lockedReplies = zip(plan.steps, replies).map { step, unlockedReply in
+                var state = state(locks[step.key].stored)
+                // If the key is missing, use the reply from the first read. The loader may have returned a value that was not stored.
+                if !state.exists, !skipsUnlockedRead, store.hasLoader {
+                    return unlockedReply
                 }
-            )
+                return step.operation.run(&state)
+            }
+            return plan.combine(lockedReplies)
         } catch {
-            return errorReplyOrMiss(error) ?? plan.combine(plan.steps.map { self.reply(to: $0, value: nil) })
+            if let errorReply = errorReplyOrMiss(error) {
+                return errorReply
+            }
+            let misses = plan.steps.map { self.reply(to: $0, value: nil) }
+            return plan.combine(misses)
         }
     }
 
@@ -198,7 +221,8 @@ struct KeyRunner: Sendable {
         }
         let pending = steps.indices.filter { replies[$0] == nil }
         if pending.count == 1 {
-            replies[pending[0]] = await run([steps[pending[0]]], of: steps[pending[0]].key).first
+            let step = steps[pending[0]]
+            replies[pending[0]] = await run([step], of: step.key).first
         } else if pending.allSatisfy({ steps[$0].operation.readsValueOnly }) {
             await read(pending, of: steps, &replies)
         } else {
@@ -209,23 +233,30 @@ struct KeyRunner: Sendable {
 
     func run(_ batch: CommandBatch) async -> [Reply] {
         let steps = batch.steps
-        switch batch.kind {
-        case _ where steps.count == 1:
+        guard steps.count != 1 else {
             return await runEach(steps)
+        }
+
+        switch batch.kind {
         case .store(let ttl):
-            let values = steps.map { step in
-                if case .store(let value, _) = step.operation {
-                    (step.key, value)
-                } else {
-                    (step.key, ByteBuffer())
-                }
-            }
-            return await store.setEach(values, ttl: ttl).map { $0.map { .error(CommandError($0).text) } ?? .ok }
+            return await storeBatch(steps, ttl: ttl)
         // If there is a loader, do not batch. A failed batch is retried key by key, which would run the failing load a second time.
         case .read where store.hasLoader:
             return await runEach(steps)
         case .read:
             return await store.withReadDeadline(keyCount: steps.count) { await readBatch(steps) }
+        }
+    }
+
+    private func storeBatch(_ steps: [KeyStep], ttl: Duration?) async -> [Reply] {
+        let values = steps.map { step in
+            guard case .store(let value, _) = step.operation else { return (step.key, ByteBuffer()) }
+            return (step.key, value)
+        }
+        let errors = await store.setEach(values, ttl: ttl)
+        return errors.map { error in
+            guard let error else { return .ok }
+            return .error(CommandError(error).text)
         }
     }
 
@@ -275,12 +306,16 @@ struct KeyRunner: Sendable {
                     return
                 }
             }
-            let average = bytes / max(1, pending.count - rest.count)
-            count = min(Self.readBatchSizeMax, max(16, limits.replyBytesMax / 8 / max(1, average)))
+
+            let averageBytes = bytes / max(1, pending.count - rest.count)
+            let batchBytes = limits.replyBytesMax / Self.readBatchesPerReply
+            let fittingCount = batchBytes / max(1, averageBytes)
+            count = min(Self.readBatchSizeMax, max(Self.readBatchSizeMin, fittingCount))
         }
     }
 
-    private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
+    /// Groups the pending steps by key, in the order in which the keys first appear.
+    private static func groupByKey(_ pending: [Int], of steps: [KeyStep]) -> [[Int]] {
         var groupIndices: [[UInt8]: Int] = [:]
         var groups: [[Int]] = []
         for index in pending {
@@ -291,12 +326,21 @@ struct KeyRunner: Sendable {
             }
             groups[groupIndex].append(index)
         }
+        return groups
+    }
+
+    private func change(_ pending: [Int], of steps: [KeyStep], _ replies: inout [Reply?]) async {
+        let groups = Self.groupByKey(pending, of: steps)
         let totalBytes = ReplyBytes()
         await withTaskGroup(of: ([Int], [Reply]).self) { tasks in
             var waiting = groups[...]
             func startNext() {
                 guard let group = waiting.popFirst() else { return }
-                tasks.addTask { (group, await run(group.map { steps[$0] }, of: steps[group[0]].key, totalBytes)) }
+                tasks.addTask {
+                    let keySteps = group.map { steps[$0] }
+                    let results = await run(keySteps, of: keySteps[0].key, totalBytes)
+                    return (group, results)
+                }
             }
             for _ in 0..<Self.concurrentChangesMax {
                 startNext()
@@ -314,7 +358,7 @@ struct KeyRunner: Sendable {
     private func run(_ steps: [KeyStep], of key: [UInt8], _ totalBytes: ReplyBytes = .init()) async -> [Reply] {
         let keyBytes = Atomic(0)
         do {
-            if steps.count == 1, case .store(let value, let ttl) = steps[0].operation, ttl.map({ $0 > .zero }) ?? true {
+            if steps.count == 1, case .store(let value, let ttl) = steps[0].operation, !Expiry.isImmediate(ttl) {
                 try await store.set(key, value, ttl: ttl)
                 return [.ok]
             }
@@ -363,19 +407,21 @@ final class ReadFailures: Sendable {
 }
 
 /// Limits the total reply size of steps that run concurrently, because a transaction can request large values thousands of times.
-private final class ReplyBytes: Sendable {
+final class ReplyBytes: Sendable {
     private let sum = Atomic(0)
 
     /// Runs the steps on one key. `keyBytes` holds this key's share of the total, so that a retry does not count the replies twice.
     func run(_ steps: [KeyStep], _ state: inout KeyState, _ keyBytes: borrowing Atomic<Int>) -> [Reply] {
-        sum.wrappingSubtract(keyBytes.exchange(0, ordering: .relaxed), ordering: .relaxed)
+        let earlierShare = keyBytes.exchange(0, ordering: .relaxed)
+        sum.wrappingSubtract(earlierShare, ordering: .relaxed)
+
         var replies: [Reply] = []
         for step in steps {
             let reply = step.operation.run(&state)
             let count = reply.byteCount
             keyBytes.wrappingAdd(count, ordering: .relaxed)
-            let isTooLong = sum.wrappingAdd(count, ordering: .relaxed).newValue > Reply.bytesMax
-            replies.append(isTooLong ? .tooLong : reply)
+            let total = sum.wrappingAdd(count, ordering: .relaxed).newValue
+            replies.append(total > Reply.bytesMax ? .tooLong : reply)
         }
         return replies
     }

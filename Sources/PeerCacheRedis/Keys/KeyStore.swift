@@ -122,7 +122,8 @@ extension KeyStore {
         do {
             return try await change(key) { stored in
                 let (change, result) = try decide(stored)
-                keepsOnOverflow = change.value.flatMap { CollectionType(of: $0) }?.keepsElementsOnOverflow ?? false
+                let newType = change.value.flatMap { CollectionType(of: $0) }
+                keepsOnOverflow = newType?.keepsElementsOnOverflow == true
                 return (change, result)
             }
         } catch let error as PeerCacheError where error.code == .valueTooLarge {

@@ -3,10 +3,22 @@ internal import NIOCore
 /// The arguments of one command, including its name at index 0. ``RespParser`` produces them as ranges of the received bytes.
 package struct Arguments: Sendable {
     struct ByteRange: Sendable, Hashable {
-        /// The offset from the reader index of `bytes`, or -1 if the argument was too long and was discarded.
+        /// The offset from the reader index of `bytes`. It is negative if the argument was discarded.
         var start: Int
         var count: Int
+
+        /// Returns the range of an argument that was too long to keep.
+        static func discarded(count: Int) -> ByteRange {
+            ByteRange(start: -1, count: count)
+        }
+
+        var isDiscarded: Bool { start < 0 }
     }
+
+    /// The largest capacity of `ranges` that is kept for the next command.
+    private static let reusedRangesMax = 1024
+    /// The length of `Int64.min` in decimal.
+    private static let integerBytesMax = 20
 
     var bytes = ByteBuffer()
     var ranges: [ByteRange] = []
@@ -34,14 +46,14 @@ package struct Arguments: Sendable {
 
     mutating func removeAll() {
         bytes = ByteBuffer()
-        ranges.removeAll(keepingCapacity: ranges.capacity <= 1024)
+        ranges.removeAll(keepingCapacity: ranges.capacity <= Self.reusedRangesMax)
         discardReason = nil
     }
 
     package var count: Int { ranges.count }
 
     package func isDiscarded(_ index: Int) -> Bool {
-        ranges[index].start < 0
+        ranges[index].isDiscarded
     }
 
     /// Returns the length of an argument, even if it was discarded.
@@ -52,7 +64,7 @@ package struct Arguments: Sendable {
     func withBytes<Result>(_ index: Int, _ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
         let range = ranges[index]
         return try bytes.withUnsafeReadableBytes { bytes in
-            guard range.start >= 0 else {
+            guard !range.isDiscarded else {
                 return try body(UnsafeRawBufferPointer(start: nil, count: 0))
             }
             return try body(UnsafeRawBufferPointer(rebasing: bytes[range.start..<range.start + range.count]))
@@ -66,7 +78,7 @@ package struct Arguments: Sendable {
     /// Returns an argument as a slice that shares storage with the input buffer.
     func buffer(_ index: Int) -> ByteBuffer {
         let range = ranges[index]
-        guard range.start >= 0 else { return ByteBuffer() }
+        guard !range.isDiscarded else { return ByteBuffer() }
         return bytes.getSlice(at: bytes.readerIndex + range.start, length: range.count) ?? ByteBuffer()
     }
 
@@ -78,15 +90,11 @@ package struct Arguments: Sendable {
     func has(_ word: StaticString, at index: Int) -> Bool {
         withBytes(index) { bytes in
             guard bytes.count == word.utf8CodeUnitCount else { return false }
-            for (offset, byte) in bytes.enumerated() where Self.uppercased(byte) != word.utf8Start[offset] {
+            for (offset, byte) in bytes.enumerated() where ASCII.uppercased(byte) != word.utf8Start[offset] {
                 return false
             }
             return true
         }
-    }
-
-    static func uppercased(_ byte: UInt8) -> UInt8 {
-        0x61...0x7A ~= byte ? byte & 0xDF : byte
     }
 
     /// Parses an argument as an integer. Like Redis, this rejects a plus sign, spaces and leading zeros.
@@ -95,16 +103,22 @@ package struct Arguments: Sendable {
     }
 
     static func integer(_ bytes: UnsafeRawBufferPointer) -> Int64? {
-        guard 1...20 ~= bytes.count else { return nil }
-        let isNegative = bytes[0] == UInt8(ascii: "-")
+        guard 1...integerBytesMax ~= bytes.count else { return nil }
+        let isNegative = bytes[0] == ASCII.minus
         let digits = bytes.dropFirst(isNegative ? 1 : 0)
-        guard let first = digits.first, first != UInt8(ascii: "0") || bytes.count == 1 else { return nil }
+        guard let first = digits.first else { return nil }
+        if first == ASCII.zero, bytes.count > 1 {
+            return nil
+        }
+
         var number: Int64 = 0
         for byte in digits {
-            guard 0x30...0x39 ~= byte else { return nil }
+            guard ASCII.isDigit(byte) else { return nil }
+            let digit = Int64(byte - ASCII.zero)
+            // A negative number is accumulated below zero, because the magnitude of `Int64.min` does not fit.
+            let signedDigit = isNegative ? -digit : digit
             let (product, productOverflows) = number.multipliedReportingOverflow(by: 10)
-            let digit = Int64(byte - 0x30)
-            let (sum, sumOverflows) = isNegative ? product.subtractingReportingOverflow(digit) : product.addingReportingOverflow(digit)
+            let (sum, sumOverflows) = product.addingReportingOverflow(signedDigit)
             if productOverflows || sumOverflows {
                 return nil
             }

@@ -31,7 +31,8 @@ package enum Reply: Sendable, Hashable {
     }
 
     static func value(_ bytes: ByteBuffer?) -> Reply {
-        bytes.map { .bytes($0) } ?? .null
+        guard let bytes else { return .null }
+        return .bytes(bytes)
     }
 
     static func bool(_ isTrue: Bool) -> Reply {
@@ -49,6 +50,9 @@ package enum Reply: Sendable, Hashable {
 
 /// An error that a command throws, and that the client receives as an error reply.
 struct CommandError: Error, Hashable {
+    /// The maximum length of the client input that an error message repeats.
+    static let quotedLengthMax = 128
+
     /// The message, whose first word is the error code.
     var text: String
 

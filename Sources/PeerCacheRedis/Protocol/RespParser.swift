@@ -38,11 +38,24 @@ package struct RespParser: Sendable {
         case skipped(left: Int)
     }
 
+    /// The result of parsing the header of an array or a bulk string.
+    private enum Header {
+        case number(Int, end: Int)
+        case incomplete
+        case invalid
+    }
+
     /// The size of the largest bulk string that a client may send. Redis has the same limit.
     static let bulkBytesMax = 512 << 20
     static let lineBytesMax = 64 << 10
     /// The maximum length of a header, which consists of `*` or `$`, a number and CRLF.
     private static let headerBytesMax = 32
+    /// The exclusive upper bound for the number in a header.
+    private static let headerNumberEnd = 1 << 31
+    /// A header is invalid if more digits follow this magnitude. The check prevents an overflow.
+    private static let headerMagnitudeEnd = 1 << 40
+    /// The approximate size of an argument's header and terminator, which counts towards the command's size.
+    private static let argumentOverheadBytes = 8
 
     package var limits: Limits
     /// The command that ``next(_:)`` parsed. It is valid until the next call.
@@ -74,66 +87,30 @@ package struct RespParser: Sendable {
                 position = 0
                 commandBytes = 0
                 guard let first = input.getInteger(at: input.readerIndex, as: UInt8.self) else { return false }
-                guard first == UInt8(ascii: "*") else {
-                    guard let line = try line(&input) else { return false }
-                    guard let arguments = InlineCommand.split(line) else {
-                        throw ProtocolError(reason: "unbalanced quotes in request")
+
+                if first == RespType.array {
+                    guard let count = try readHeader(input, orFail: "invalid multibulk length") else { return false }
+                    try beginCommand(argumentCount: count, &input)
+                } else {
+                    guard let words = try readInlineCommand(&input) else { return false }
+                    if !words.isEmpty {
+                        command = Arguments(words)
+                        return true
                     }
-                    if arguments.isEmpty {
-                        continue
-                    }
-                    command = Arguments(arguments)
-                    return true
                 }
-                guard let count = try number(input, "invalid multibulk length") else { return false }
-                if count <= 0 {
-                    input.moveReaderIndex(forwardBy: position)
-                    continue
-                }
-                argumentsLeft = count
-                if count > limits.argumentsMax {
-                    try drop(&input, .tooManyArguments)
-                }
-                state = .length
+
             case .length:
                 guard argumentsLeft > 0 else {
                     finish(&input)
                     return true
                 }
-                guard let typeByte = input.getInteger(at: input.readerIndex + position, as: UInt8.self) else { return false }
-                guard typeByte == UInt8(ascii: "$") else {
-                    let shown = 0x21...0x7E ~= typeByte ? String(UnicodeScalar(typeByte)) : "\\x" + String(typeByte, radix: 16)
-                    throw ProtocolError(reason: "expected '$', got '\(shown)'")
-                }
-                guard let count = try number(input, "invalid bulk length") else { return false }
-                guard 0...Self.bulkBytesMax ~= count else {
-                    throw ProtocolError(reason: "invalid bulk length")
-                }
-                argumentsLeft -= 1
-                // Discarded arguments count towards the limit too, because the last chunk of a discarded argument stays in the buffer.
-                commandBytes += min(count, limits.argumentBytesMax) + 8
-                if command.discardReason == nil, commandBytes > limits.commandBytesMax {
-                    try drop(&input, .tooLong)
-                }
-                if command.discardReason != nil {
-                    state = .skipped(left: count + 2)
-                } else if count > limits.argumentBytesMax {
-                    if limits.disconnectsOnViolation {
-                        throw ProtocolError(reason: "unauthenticated bulk length")
-                    }
-                    command.ranges.append(.init(start: -1, count: count))
-                    state = .skipped(left: count + 2)
-                } else {
-                    state = .argument(count: count)
-                }
+                guard let count = try readArgumentLength(input) else { return false }
+                try beginArgument(byteCount: count, &input)
+
             case .argument(let count):
-                guard input.readableBytes - position >= count + 2 else { return false }
-                guard input.getInteger(at: input.readerIndex + position + count, as: UInt16.self) == 0x0D0A else {
-                    throw ProtocolError(reason: "expected CRLF after a bulk string of \(count) bytes")
-                }
-                command.ranges.append(.init(start: position, count: count))
-                position += count + 2
-                state = .length
+                guard input.readableBytes - position >= count + ASCII.crlfBytes else { return false }
+                try finishArgument(byteCount: count, input)
+
             case .skipped(let left):
                 guard skip(left, &input) else { return false }
                 state = .length
@@ -147,7 +124,7 @@ package struct RespParser: Sendable {
             throw ProtocolError(reason: "unauthenticated multibulk length")
         }
         if case .argument(let count) = state {
-            state = .skipped(left: count + 2)
+            state = .skipped(left: count + ASCII.crlfBytes)
         }
         command.ranges = []
         command.discardReason = problem
@@ -156,6 +133,76 @@ package struct RespParser: Sendable {
     }
 
     // MARK: Parsing steps
+
+    /// Consumes one line and splits it into words. Returns nil if the line is incomplete.
+    private func readInlineCommand(_ input: inout ByteBuffer) throws(ProtocolError) -> [[UInt8]]? {
+        guard let line = try readLine(&input) else { return nil }
+        guard let words = InlineCommand.split(line) else {
+            throw ProtocolError(reason: "unbalanced quotes in request")
+        }
+        return words
+    }
+
+    private mutating func beginCommand(argumentCount: Int, _ input: inout ByteBuffer) throws(ProtocolError) {
+        guard argumentCount > 0 else {
+            // An empty array is ignored.
+            input.moveReaderIndex(forwardBy: position)
+            return
+        }
+
+        argumentsLeft = argumentCount
+        if argumentCount > limits.argumentsMax {
+            try drop(&input, .tooManyArguments)
+        }
+        state = .length
+    }
+
+    /// Parses the header of a bulk string. Returns nil if the header is incomplete.
+    private mutating func readArgumentLength(_ input: ByteBuffer) throws(ProtocolError) -> Int? {
+        guard let typeByte = input.getInteger(at: input.readerIndex + position, as: UInt8.self) else { return nil }
+        guard typeByte == RespType.bulkString else {
+            let shown = ASCII.isVisible(typeByte) ? String(UnicodeScalar(typeByte)) : "\\x" + String(typeByte, radix: 16)
+            throw ProtocolError(reason: "expected '$', got '\(shown)'")
+        }
+
+        guard let count = try readHeader(input, orFail: "invalid bulk length") else { return nil }
+        guard 0...Self.bulkBytesMax ~= count else {
+            throw ProtocolError(reason: "invalid bulk length")
+        }
+        return count
+    }
+
+    /// Decides whether to keep or to skip the argument whose header has just been parsed.
+    private mutating func beginArgument(byteCount: Int, _ input: inout ByteBuffer) throws(ProtocolError) {
+        argumentsLeft -= 1
+        // Discarded arguments count towards the limit too, because the last chunk of a discarded argument stays in the buffer.
+        commandBytes += min(byteCount, limits.argumentBytesMax) + Self.argumentOverheadBytes
+        if command.discardReason == nil, commandBytes > limits.commandBytesMax {
+            try drop(&input, .tooLong)
+        }
+
+        if command.discardReason != nil {
+            state = .skipped(left: byteCount + ASCII.crlfBytes)
+        } else if byteCount > limits.argumentBytesMax {
+            if limits.disconnectsOnViolation {
+                throw ProtocolError(reason: "unauthenticated bulk length")
+            }
+            command.ranges.append(.discarded(count: byteCount))
+            state = .skipped(left: byteCount + ASCII.crlfBytes)
+        } else {
+            state = .argument(count: byteCount)
+        }
+    }
+
+    private mutating func finishArgument(byteCount: Int, _ input: ByteBuffer) throws(ProtocolError) {
+        let terminator = input.getInteger(at: input.readerIndex + position + byteCount, as: UInt16.self)
+        guard terminator == ASCII.crlf else {
+            throw ProtocolError(reason: "expected CRLF after a bulk string of \(byteCount) bytes")
+        }
+        command.ranges.append(Arguments.ByteRange(start: position, count: byteCount))
+        position += byteCount + ASCII.crlfBytes
+        state = .length
+    }
 
     private mutating func finish(_ input: inout ByteBuffer) {
         if command.discardReason == nil {
@@ -185,36 +232,10 @@ package struct RespParser: Sendable {
     }
 
     /// Parses the number that follows the type byte at `position` and advances past it. Returns nil if the line is incomplete.
-    private mutating func number(_ input: ByteBuffer, _ failure: String) throws(ProtocolError) -> Int? {
-        enum Found {
-            case number(Int, end: Int)
-            case incomplete
-            case invalid
-        }
-        let found: Found = input.withUnsafeReadableBytes { bytes in
-            var index = position + 1
-            var number = 0
-            var isNegative = false
-            let end = min(bytes.count, position + Self.headerBytesMax)
-            let first = index
-            while index < end {
-                let byte = bytes[index]
-                if 0x30...0x39 ~= byte, number < 1 << 40 {
-                    number = number * 10 + Int(byte - 0x30)
-                } else if byte == UInt8(ascii: "-"), index == first {
-                    isNegative = true
-                } else if byte == 0x0D, index > first + (isNegative ? 1 : 0) {
-                    guard index + 1 < bytes.count else { return .incomplete }
-                    return bytes[index + 1] == 0x0A ? .number(isNegative ? -number : number, end: index + 2) : .invalid
-                } else {
-                    return .invalid
-                }
-                index += 1
-            }
-            return end == bytes.count ? .incomplete : .invalid
-        }
-        switch found {
-        case .number(let number, let end) where number < 1 << 31:
+    private mutating func readHeader(_ input: ByteBuffer, orFail failure: String) throws(ProtocolError) -> Int? {
+        let header = input.withUnsafeReadableBytes { Self.parseHeader(in: $0, at: position) }
+        switch header {
+        case .number(let number, let end) where number < Self.headerNumberEnd:
             position = end
             return number
         case .incomplete:
@@ -224,10 +245,36 @@ package struct RespParser: Sendable {
         }
     }
 
+    private static func parseHeader(in bytes: UnsafeRawBufferPointer, at start: Int) -> Header {
+        let end = min(bytes.count, start + headerBytesMax)
+        var index = start + 1
+
+        let isNegative = index < end && bytes[index] == ASCII.minus
+        if isNegative {
+            index += 1
+        }
+
+        let firstDigit = index
+        var magnitude = 0
+        while index < end, ASCII.isDigit(bytes[index]) {
+            guard magnitude < headerMagnitudeEnd else { return .invalid }
+            magnitude = magnitude * 10 + Int(bytes[index] - ASCII.zero)
+            index += 1
+        }
+        guard index < end else {
+            return end == bytes.count ? .incomplete : .invalid
+        }
+
+        guard index > firstDigit, bytes[index] == ASCII.carriageReturn else { return .invalid }
+        guard index + 1 < bytes.count else { return .incomplete }
+        guard bytes[index + 1] == ASCII.lineFeed else { return .invalid }
+        return .number(isNegative ? -magnitude : magnitude, end: index + ASCII.crlfBytes)
+    }
+
     /// Consumes one line from the input and returns it without its terminator. Returns nil if the line is incomplete.
-    private func line(_ input: inout ByteBuffer) throws(ProtocolError) -> [UInt8]? {
+    private func readLine(_ input: inout ByteBuffer) throws(ProtocolError) -> [UInt8]? {
         let searched = input.readableBytesView.prefix(Self.lineBytesMax + 1)
-        guard let end = searched.firstIndex(of: 0x0A) else {
+        guard let end = searched.firstIndex(of: ASCII.lineFeed) else {
             if searched.count > Self.lineBytesMax {
                 throw ProtocolError(reason: "too big inline request")
             }
@@ -235,7 +282,7 @@ package struct RespParser: Sendable {
         }
         var line = input.readBytes(length: end - input.readerIndex) ?? []
         input.moveReaderIndex(forwardBy: 1)
-        if line.last == 0x0D {
+        if line.last == ASCII.carriageReturn {
             line.removeLast()
         }
         return line

@@ -9,7 +9,7 @@ struct KnownScript: Sendable {
 
     private init(
         _ text: String,
-        _ argumentsMin: Int,
+        argumentsMin: Int,
         _ operation: @escaping @Sendable ([ByteBuffer]) throws(CommandError) -> KeyOperation
     ) {
         normalizedSource = Self.normalizedSource(of: Array(text.utf8))
@@ -32,63 +32,69 @@ struct KnownScript: Sendable {
         var result: [UInt8] = []
         var rest = text[...]
         while let byte = rest.popFirst() {
-            switch byte {
-            case UInt8(ascii: "-") where rest.first == byte:
-                let isBlock = rest.dropFirst().starts(with: "[[".utf8)
-                while let next = rest.popFirst(), isBlock ? !(next == UInt8(ascii: "]") && rest.first == next) : next != 0x0A {}
-                if isBlock {
-                    _ = rest.popFirst()
-                }
-            case 0x09...0x0D, 0x20, UInt8(ascii: ";"):
-                break
-            case UInt8(ascii: "\""):
+            if byte == ASCII.minus, rest.first == ASCII.minus {
+                skipComment(in: &rest)
+            } else if byte == UInt8(ascii: "\"") {
                 result.append(UInt8(ascii: "'"))
-            case 0x41...0x5A:
-                result.append(byte | 0x20)
-            default:
-                result.append(byte)
+            } else if !ASCII.isWhitespace(byte), byte != UInt8(ascii: ";") {
+                result.append(ASCII.lowercased(byte))
             }
         }
-        let ending = Array("elsereturn0end".utf8)
-        return result.suffix(ending.count).elementsEqual(ending) ? result.dropLast(ending.count) + Array("endreturn0".utf8) : result
+
+        let elseEnding = "elsereturn0end".utf8
+        if result.suffix(elseEnding.count).elementsEqual(elseEnding) {
+            result.removeLast(elseEnding.count)
+            result += "endreturn0".utf8
+        }
+        return result
+    }
+
+    /// Consumes a Lua comment whose first hyphen has already been read.
+    private static func skipComment(in rest: inout ArraySlice<UInt8>) {
+        let isBlock = rest.starts(with: "-[[".utf8)
+        let terminator = isBlock ? "]]".utf8 : "\n".utf8
+        while !rest.isEmpty, !rest.starts(with: terminator) {
+            rest.removeFirst()
+        }
+        rest = rest.dropFirst(terminator.count)
     }
 
     private static let all: [KnownScript] = [
         // The lock scripts of Laravel, Symfony, aiocache and many other libraries.
-        KnownScript("if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end", 1, removeIfEqual),
-        KnownScript(
-            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('pexpire', KEYS[1], ARGV[2]) else return 0 end",
-            2,
-            expireIfEqual(.milliseconds)
-        ),
-        KnownScript(
-            "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('expire', KEYS[1], ARGV[2]) else return 0 end",
-            2,
-            expireIfEqual(.seconds)
-        ),
+        KnownScript(ifEqualScript("redis.call('del', KEYS[1])"), argumentsMin: 1, removeIfEqual),
+        KnownScript(ifEqualScript("redis.call('pexpire', KEYS[1], ARGV[2])"), argumentsMin: 2, expireIfEqual(.milliseconds)),
+        KnownScript(ifEqualScript("redis.call('expire', KEYS[1], ARGV[2])"), argumentsMin: 2, expireIfEqual(.seconds)),
         // Laravel's `add`.
-        KnownScript("return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], ARGV[2], ARGV[1])", 2, addForSeconds),
+        KnownScript(
+            "return redis.call('exists', KEYS[1]) < 1 and redis.call('setex', KEYS[1], ARGV[2], ARGV[1])",
+            argumentsMin: 2,
+            addForSeconds
+        ),
         // The two variants of `incr` in django-redis. The first only increments existing keys.
         KnownScript(
             """
             local exists = redis.call('EXISTS', KEYS[1])
             if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end
             """,
-            1,
+            argumentsMin: 1,
             addIfPresent
         ),
-        KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", 1, add),
+        KnownScript("return redis.call('INCRBY', KEYS[1], ARGV[1])", argumentsMin: 1, add),
         // The lock scripts of redis-py: `release`, `extend` and `reacquire`. The last two also have a variant from older versions.
-        KnownScript(lockScript("redis.call('del', KEYS[1])"), 1, removeIfEqual),
-        KnownScript(lockScript(extendScript("if tonumber(newttl) <= 0 then return 1 end")), 3, extend),
-        KnownScript(lockScript(extendScript("")), 3, extend),
-        KnownScript(lockScript("if tonumber(ARGV[2]) > 0 then redis.call('pexpire', KEYS[1], ARGV[2]) end"), 2, reacquire),
-        KnownScript(lockScript("redis.call('pexpire', KEYS[1], ARGV[2])"), 2, reacquire),
+        KnownScript(lockScript("redis.call('del', KEYS[1])"), argumentsMin: 1, removeIfEqual),
+        KnownScript(lockScript(extendScript("if tonumber(newttl) <= 0 then return 1 end")), argumentsMin: 3, extend),
+        KnownScript(lockScript(extendScript("")), argumentsMin: 3, extend),
+        KnownScript(lockScript("if tonumber(ARGV[2]) > 0 then redis.call('pexpire', KEYS[1], ARGV[2]) end"), argumentsMin: 2, reacquire),
+        KnownScript(lockScript("redis.call('pexpire', KEYS[1], ARGV[2])"), argumentsMin: 2, reacquire),
         // .NET's `IDistributedCache` up to version 8.
-        KnownScript(cacheEntryScript("HSET"), 4, setCacheEntry),
-        KnownScript(cacheEntryScript("HMSET"), 4, setCacheEntry),
-        KnownScript("return redis.call('HMGET', KEYS[1], unpack(ARGV))", 0) { .fields($0) },
+        KnownScript(cacheEntryScript("HSET"), argumentsMin: 4, setCacheEntry),
+        KnownScript(cacheEntryScript("HMSET"), argumentsMin: 4, setCacheEntry),
+        KnownScript("return redis.call('HMGET', KEYS[1], unpack(ARGV))", argumentsMin: 0) { .fields($0) },
     ]
+
+    private static func ifEqualScript(_ call: String) -> String {
+        "if redis.call('get', KEYS[1]) == ARGV[1] then return \(call) else return 0 end"
+    }
 
     private static func lockScript(_ body: String) -> String {
         "local token = redis.call('get', KEYS[1]) if not token or token ~= ARGV[1] then return 0 end \(body) return 1"
@@ -112,7 +118,10 @@ struct KnownScript: Sendable {
 
     /// Returns an operation that runs `body` if the key's value equals `value`, and replies with 0 otherwise.
     private static func ifEqual(_ value: ByteBuffer, _ body: @escaping @Sendable (inout KeyState) -> Reply) -> KeyOperation {
-        .change { state throws(CommandError) -> Reply in try state.string() == value ? body(&state) : .integer(0) }
+        .change { state throws(CommandError) -> Reply in
+            guard try state.string() == value else { return .integer(0) }
+            return body(&state)
+        }
     }
 
     private static func ttl(_ argument: ByteBuffer, _ unit: Expiry.Unit) throws(CommandError) -> Duration {
@@ -177,14 +186,21 @@ struct KnownScript: Sendable {
 
     private static func addIfPresent(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let add = KeyOperation.add(try arguments[0].parseInteger())
-        return .change { state throws(CommandError) -> Reply in state.exists ? add.run(&state) : .null }
+        return .change { state throws(CommandError) -> Reply in
+            guard state.exists else { return .null }
+            return add.run(&state)
+        }
     }
 
     /// Stores a .NET cache entry as a hash with three fields. The TTL is in seconds, and -1 keeps the current expiry.
     private static func setCacheEntry(_ arguments: [ByteBuffer]) throws(CommandError) -> KeyOperation {
         let seconds = try arguments[2].parseInteger()
         let duration = try ttl(arguments[2], .seconds)
-        let fields = zip(["absexp", "sldexp", "data"], [arguments[0], arguments[1], arguments[3]]).map { (ByteBuffer(string: $0), $1) }
+        let fields = [
+            (ByteBuffer(string: "absexp"), arguments[0]),
+            (ByteBuffer(string: "sldexp"), arguments[1]),
+            (ByteBuffer(string: "data"), arguments[3]),
+        ]
         return .change { state throws(CommandError) -> Reply in
             var hash = try HashValue(state.value)
             for (name, value) in fields {

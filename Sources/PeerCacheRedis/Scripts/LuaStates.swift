@@ -36,6 +36,11 @@ final class LuaStates: Sendable {
         }
     }
 
+    enum Mode {
+        case execute
+        case compileOnly
+    }
+
     enum Outcome {
         case returned(Reply)
         /// The script failed to compile or raised an error.
@@ -49,7 +54,7 @@ final class LuaStates: Sendable {
     /// Returns the script's compilation error, or nil if it compiles. If compiling hits a time or memory limit, this also returns nil, and
     /// the client gets the error when it calls `EVALSHA`.
     func compilationError(in script: Script) -> String? {
-        let outcome = run(script, keys: [], arguments: [], within: Self.timeMax, onlyCompiles: true) { _ in nil }
+        let outcome = run(script, keys: [], arguments: [], within: Self.timeMax, mode: .compileOnly) { _ in nil }
         if case .failed(let text) = outcome {
             return text
         }
@@ -62,70 +67,38 @@ final class LuaStates: Sendable {
         keys: [[UInt8]],
         arguments: [ByteBuffer],
         within time: Duration,
-        onlyCompiles: Bool = false,
+        mode: Mode = .execute,
         _ commands: (Arguments) -> Reply?
     ) -> Outcome {
-        guard let state = idle.withLock({ $0.popLast() }) ?? State() else {
+        let pooled = idle.withLock { $0.popLast() }
+        guard let state = pooled ?? State() else {
             return .failed("ERR not enough memory to run the script")
         }
-        defer {
-            if peercache_script_engine_bytes(state.engine) <= Self.pooledBytesMax {
-                idle.withLock {
-                    if $0.count < Self.idleMax {
-                        $0.append(state)
-                    }
-                }
-            }
-        }
+        defer { returnToPool(state) }
+
         var reply = peercache_reply()
         defer { peercache_reply_free(&reply) }
-        // Copy the script, keys and arguments into one buffer, and pass pointers into that buffer to the C code.
-        var bytes = script.text
-        var endOffsets = [bytes.count]
-        for key in keys {
-            bytes += key
-            endOffsets.append(bytes.count)
-        }
-        for argument in arguments {
-            bytes += argument.readableBytesView
-            endOffsets.append(bytes.count)
-        }
+
         let status = withoutActuallyEscaping(commands) { commands in
-            let commands = CommandCallback(commands)
-            return bytes.withUnsafeBytes { bytes in
-                let start = bytes.baseAddress?.assumingMemoryBound(to: CChar.self)
-                var from = 0
-                let texts = endOffsets.map { end in
-                    defer { from = end }
-                    return peercache_text(bytes: start.map { $0 + from }, count: end - from)
+            let callback = CommandCallback(commands)
+            return Self.withRun(of: script, keys: keys, arguments: arguments) { run in
+                run.deadline = ClusterClock.monotonicNanoseconds &+ time.nanosecondsSaturating
+                run.random_seed = .random(in: 0...UInt64.max)
+                run.only_compiles = mode == .compileOnly
+                run.context = Unmanaged.passUnretained(callback).toOpaque()
+                run.perform = { context, request, arguments, count, reply in
+                    let texts = UnsafeBufferPointer(start: arguments, count: Int(count))
+                    let callback = context.map { Unmanaged<CommandCallback>.fromOpaque($0).takeUnretainedValue() }
+                    return LuaStates.handleRequest(request, texts, callback, reply)
                 }
-                return texts.withUnsafeBufferPointer { texts in
-                    script.digest.withCString { digest in
-                        var run = peercache_script_run()
-                        run.digest = digest
-                        run.text = texts[0]
-                        run.keys = texts.baseAddress.map { $0 + 1 }
-                        run.key_count = Int32(keys.count)
-                        run.arguments = texts.baseAddress.map { $0 + 1 + keys.count }
-                        run.argument_count = Int32(arguments.count)
-                        run.deadline = ClusterClock.monotonicNanoseconds &+ time.nanosecondsSaturating
-                        run.random_seed = .random(in: 0...UInt64.max)
-                        run.only_compiles = onlyCompiles
-                        run.context = Unmanaged.passUnretained(commands).toOpaque()
-                        run.perform = { context, request, arguments, count, reply in
-                            let texts = UnsafeBufferPointer(start: arguments, count: Int(count))
-                            let commands = context.map { Unmanaged<CommandCallback>.fromOpaque($0).takeUnretainedValue() }
-                            return LuaStates.handleRequest(request, texts, commands, reply)
-                        }
-                        return peercache_script_engine_run(state.engine, &run, &reply)
-                    }
-                }
+                return peercache_script_engine_run(state.engine, &run, &reply)
             }
         }
+
         let result = UnsafeRawBufferPointer(start: reply.bytes, count: reply.count)
         switch status {
         case peercache_script_done:
-            return .returned(onlyCompiles ? .null : Reply(scriptResult: result))
+            return .returned(mode == .compileOnly ? .null : Reply(scriptResult: result))
         case peercache_script_failed:
             return .failed(String(decoding: result, as: UTF8.self))
         case peercache_script_stopped:
@@ -137,6 +110,53 @@ final class LuaStates: Sendable {
         }
     }
 
+    private func returnToPool(_ state: State) {
+        guard peercache_script_engine_bytes(state.engine) <= Self.pooledBytesMax else { return }
+        idle.withLock { idle in
+            if idle.count < Self.idleMax {
+                idle.append(state)
+            }
+        }
+    }
+
+    /// Describes a script and its inputs to the C code. The pointers in the description are valid only inside `body`.
+    private static func withRun<Result>(
+        of script: Script,
+        keys: [[UInt8]],
+        arguments: [ByteBuffer],
+        _ body: (inout peercache_script_run) -> Result
+    ) -> Result {
+        // Copy the script, keys and arguments into one buffer, so that one scope keeps all of their pointers valid.
+        var bytes = script.text
+        var ranges = [bytes.indices]
+        for key in keys {
+            ranges.append(bytes.count..<(bytes.count + key.count))
+            bytes += key
+        }
+        for argument in arguments {
+            ranges.append(bytes.count..<(bytes.count + argument.readableBytes))
+            bytes += argument.readableBytesView
+        }
+
+        return bytes.withUnsafeBytes { bytes in
+            let start = bytes.baseAddress?.assumingMemoryBound(to: CChar.self)
+            let texts = ranges.map { peercache_text(bytes: start?.advanced(by: $0.lowerBound), count: $0.count) }
+            return texts.withUnsafeBufferPointer { texts in
+                script.digest.withCString { digest in
+                    var run = peercache_script_run()
+                    run.digest = digest
+                    run.text = texts[0]
+                    run.keys = texts.baseAddress?.advanced(by: 1)
+                    run.key_count = Int32(keys.count)
+                    run.arguments = texts.baseAddress?.advanced(by: 1 + keys.count)
+                    run.argument_count = Int32(arguments.count)
+                    return body(&run)
+                }
+            }
+        }
+    }
+
+    /// Serves a script's call of `redis.call` or `redis.sha1hex`. Returns false if the script must stop.
     private static func handleRequest(
         _ request: peercache_script_request,
         _ texts: UnsafeBufferPointer<peercache_text>,
@@ -144,9 +164,8 @@ final class LuaStates: Sendable {
         _ reply: UnsafeMutablePointer<peercache_reply>?
     ) -> Bool {
         if request == peercache_script_digest {
-            let digest = Script.digest(
-                texts.first.map { UnsafeRawBufferPointer(start: $0.bytes, count: $0.count) } ?? .init(start: nil, count: 0)
-            )
+            let text = UnsafeRawBufferPointer(start: texts.first?.bytes, count: texts.first?.count ?? 0)
+            let digest = Script.digest(text)
             return digest.withCString { peercache_reply_append(reply, $0, digest.utf8.count) }
         }
         var arguments = Arguments()
@@ -171,19 +190,21 @@ extension Reply {
         // Read the type as a byte, because a `String` would merge it with a following combining mark into one character.
         guard let type = bytes.readInteger(as: UInt8.self) else { return .null }
         let view = bytes.readableBytesView
-        guard let end = view.firstIndex(of: 0x0D), let text = bytes.readString(length: end - view.startIndex) else { return .null }
-        bytes.moveReaderIndex(forwardBy: 2)
+        guard let end = view.firstIndex(of: ASCII.carriageReturn) else { return .null }
+        guard let text = bytes.readString(length: end - view.startIndex) else { return .null }
+        bytes.moveReaderIndex(forwardBy: ASCII.crlfBytes)
+
         let number = Int(text) ?? 0
-        switch Unicode.Scalar(type) {
-        case "+":
+        switch type {
+        case RespType.simpleString:
             return .status(text)
-        case "-":
+        case RespType.error:
             return .error(text)
-        case ":":
+        case RespType.integer:
             return .integer(Int64(number))
-        case "$":
+        case RespType.bulkString:
             guard number >= 0, let value = bytes.readSlice(length: number) else { return .null }
-            bytes.moveReaderIndex(forwardBy: 2)
+            bytes.moveReaderIndex(forwardBy: ASCII.crlfBytes)
             return .bytes(value)
         default:
             return .list((0..<max(0, number)).map { _ in read(&bytes) })

@@ -15,7 +15,12 @@ struct Script: Sendable {
     }
 
     static func digest(_ text: some Sequence<UInt8>) -> String {
-        Cryptography.sha1(Array(text)).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        var hex = ""
+        for byte in Cryptography.sha1(Array(text)) {
+            hex += String(byte / 16, radix: 16)
+            hex += String(byte % 16, radix: 16)
+        }
+        return hex
     }
 }
 
@@ -29,6 +34,23 @@ final class ScriptCache: Sendable {
         /// The digests in insertion order, oldest first.
         var order: [String] = []
         var bytes = 0
+
+        mutating func insert(_ script: Script) {
+            let previous = scripts.updateValue(script, forKey: script.digest)
+            guard previous == nil else { return }
+            order.append(script.digest)
+            bytes += script.text.count
+
+            while order.count > ScriptCache.countMax || bytes > ScriptCache.bytesMax {
+                remove(order[0])
+            }
+        }
+
+        mutating func remove(_ digest: String) {
+            guard let script = scripts.removeValue(forKey: digest) else { return }
+            bytes -= script.text.count
+            order.removeAll { $0 == digest }
+        }
     }
 
     private let state = Lock(State())
@@ -43,22 +65,14 @@ final class ScriptCache: Sendable {
             return script
         }
         let script = Script(text, digest: digest)
-        state.withLock { state in
-            guard text.count <= Self.bytesMax, state.scripts.updateValue(script, forKey: digest) == nil else { return }
-            state.order.append(digest)
-            state.bytes += text.count
-            while state.order.count > Self.countMax || state.bytes > Self.bytesMax {
-                state.bytes -= state.scripts.removeValue(forKey: state.order.removeFirst())?.text.count ?? 0
-            }
+        if text.count <= Self.bytesMax {
+            state.withLock { $0.insert(script) }
         }
         return script
     }
 
     func remove(_ digest: String) {
-        state.withLock { state in
-            state.bytes -= state.scripts.removeValue(forKey: digest)?.text.count ?? 0
-            state.order.removeAll { $0 == digest }
-        }
+        state.withLock { $0.remove(digest) }
     }
 
     func removeAll() {

@@ -1,12 +1,20 @@
 internal import NIOCore
 
+/// The commands that run and manage Lua scripts.
 extension Command {
     static let scripting: [Command] = [
-        Command("EVAL", -3, .scripting, [.write], "Runs a Lua script.", .work(eval)),
-        Command("EVALSHA", -3, .scripting, [.write], "Runs a cached script by its SHA-1 digest.", .work(evalsha)),
-        Command("EVAL_RO", -3, .scripting, [.readonly], "Runs a read-only script.", .work(eval)),
-        Command("EVALSHA_RO", -3, .scripting, [.readonly], "Runs a cached read-only script by its SHA-1 digest.", .work(evalsha)),
-        Command("SCRIPT", -2, .scripting, [], "Manages the script cache. Supports LOAD, EXISTS and FLUSH.", .work(script)),
+        Command("EVAL", arity: .atLeast(3), .scripting, [.write], "Runs a Lua script.", .work(eval)),
+        Command("EVALSHA", arity: .atLeast(3), .scripting, [.write], "Runs a cached script by its SHA-1 digest.", .work(evalsha)),
+        Command("EVAL_RO", arity: .atLeast(3), .scripting, [.readonly], "Runs a read-only script.", .work(eval)),
+        Command(
+            "EVALSHA_RO",
+            arity: .atLeast(3),
+            .scripting,
+            [.readonly],
+            "Runs a cached read-only script by its SHA-1 digest.",
+            .work(evalsha)
+        ),
+        Command("SCRIPT", arity: .atLeast(2), .scripting, [], "Manages the script cache. Supports LOAD, EXISTS and FLUSH.", .work(script)),
     ]
 
     private static func eval(_ arguments: Arguments, _ session: inout Session, _ server: RedisServer) throws(CommandError) -> Work {
@@ -26,24 +34,30 @@ extension Command {
         _ database: Int,
         _ server: RedisServer
     ) throws(CommandError) -> Work {
+        // The command has the form `EVAL script keyCount [key ...] [argument ...]`.
+        let keysStart = 3
         guard let count = arguments.integer(2) else { throw .notInteger }
         guard count >= 0 else {
             throw CommandError("ERR Number of keys can't be negative")
         }
-        guard count <= arguments.count - 3 else {
+        guard count <= arguments.count - keysStart else {
             throw CommandError("ERR Number of keys can't be greater than number of args")
         }
-        let keyCount = Int(count)
-        let isReadOnly = arguments.withBytes(0) { $0.last.map(Arguments.uppercased) == UInt8(ascii: "O") }
-        if let known = script.known, keyCount == 1, !isReadOnly, arguments.count >= 4 + known.argumentsMin {
-            let operation = try known.operation((4..<arguments.count).map { arguments.buffer($0) })
-            return .keys(KeyPlan(arguments.array(3), operation), database: database)
+        let keyIndices = keysStart..<(keysStart + Int(count))
+        let argumentIndices = keyIndices.upperBound..<arguments.count
+        let isReadOnly = arguments.has("EVAL_RO", at: 0) || arguments.has("EVALSHA_RO", at: 0)
+
+        let mayRunNatively = keyIndices.count == 1 && !isReadOnly
+        if mayRunNatively, let known = script.known, argumentIndices.count >= known.argumentsMin {
+            let operation = try known.operation(argumentIndices.map { arguments.buffer($0) })
+            return .keys(KeyPlan(arguments.array(keysStart), operation), database: database)
         }
+
         #if Lua
         let run = ScriptRun(
             script: script,
-            keys: (3..<3 + keyCount).map { arguments.array($0) },
-            arguments: (3 + keyCount..<arguments.count).map { arguments.buffer($0) },
+            keys: keyIndices.map { arguments.array($0) },
+            arguments: argumentIndices.map { arguments.buffer($0) },
             isReadOnly: isReadOnly,
             database: database,
             server: server
@@ -78,7 +92,9 @@ extension Command {
         case ("LOAD", 3):
             return try load(arguments.array(2), server)
         case ("EXISTS", 3...):
-            return .reply(.list((2..<arguments.count).map { .bool(server.scripts.find(arguments.text($0).lowercased()) != nil) }))
+            let digests = (2..<arguments.count).map { arguments.text($0).lowercased() }
+            let replies = digests.map { Reply.bool(server.scripts.find($0) != nil) }
+            return .reply(.list(replies))
         case ("FLUSH", 2), ("FLUSH", 3):
             guard arguments.count == 2 || arguments.has("ASYNC", at: 2) || arguments.has("SYNC", at: 2) else {
                 throw CommandError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")

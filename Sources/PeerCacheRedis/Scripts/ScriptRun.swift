@@ -27,7 +27,8 @@ struct ScriptRun: Sendable {
                 let startedAt = ClusterClock.monotonicNanoseconds
                 let time = timeLeft.withLock { $0 }
                 defer { timeLeft.withLock { $0 -= .nanoseconds(ClusterClock.monotonicNanoseconds - startedAt) } }
-                return time > .zero ? try run(&space, within: time) : Self.timedOut
+                guard time > .zero else { return Self.timedOut }
+                return try run(&space, within: time)
             }
         )
     }
@@ -57,19 +58,20 @@ struct ScriptRun: Sendable {
             throw interruption
         }
         // As in Redis, a script that throws keeps its writes. A script that hits a limit stops at an arbitrary point, so undo its writes.
-        let (reply, keepsWrites): (Reply, Bool) =
-            switch outcome {
-            case .returned(let reply):
-                (reply, true)
-            case .failed(let text):
-                (.error(text), true)
-            case .outOfMemory:
-                (Self.outOfMemory, false)
-            case .timedOut, .stopped:
-                (Self.timedOut, false)
-            }
-        space.endSavepoint(rollingBack: !keepsWrites)
-        return reply
+        switch outcome {
+        case .returned(let reply):
+            space.releaseSavepoint()
+            return reply
+        case .failed(let text):
+            space.releaseSavepoint()
+            return .error(text)
+        case .outOfMemory:
+            space.rollBackToSavepoint()
+            return Self.outOfMemory
+        case .timedOut, .stopped:
+            space.rollBackToSavepoint()
+            return Self.timedOut
+        }
     }
 
     /// Interprets the arguments of `redis.call`.
@@ -79,7 +81,7 @@ struct ScriptRun: Sendable {
             guard let command = arguments.withBytes(0, { CommandTable.all.find($0) }) else {
                 throw UnsupportedCommands.error(for: arguments)
             }
-            guard command.acceptsArgumentCount(count: arguments.count) else {
+            guard command.argumentCount.accepts(arguments.count) else {
                 throw CommandError("ERR Wrong number of args calling Redis command from script")
             }
             if isReadOnly, command.flags.contains(.write) {
