@@ -24,7 +24,8 @@ final class FirstSettings: Sendable {
     func check(_ settings: String, name: String, logger: Logger) {
         let first = entries.state(named: name) { Entry(settings) }
         guard settings != first.settings else { return }
-        guard !first.hasWarned.exchange(true, ordering: .relaxed) else { return }
+        let hasWarned = first.hasWarned.exchange(true, ordering: .relaxed)
+        guard !hasWarned else { return }
         logger.warning(
             "\(warning)",
             metadata: [LogKey.name.rawValue: "\(name)", LogKey.reason.rawValue: "first \(first.settings); then \(settings)"]

@@ -24,6 +24,7 @@ final class NamedStates<State: Sendable>: Sendable {
     /// Returns a metric with one sample for each name.
     func metric(_ name: String, _ help: String, label: String, _ read: (State) -> UInt64) -> PluginMetric {
         let snapshot = states.withLock { $0 }
-        return PluginMetric(name, help, label: label, samples: zip(snapshot.keys, snapshot.values).map { ($0, read($1)) })
+        let samples = zip(snapshot.keys, snapshot.values).map { name, state in (name, read(state)) }
+        return PluginMetric(name, help, label: label, samples: samples)
     }
 }

@@ -17,6 +17,8 @@ final class ChannelHub: Sendable {
         case missed
     }
 
+    private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+
     /// The state of the messages received from one sender.
     private struct Progress {
         var sequence: UInt64
@@ -37,7 +39,8 @@ final class ChannelHub: Sendable {
 
         mutating func deliver(_ event: @autoclosure () -> Mailbox.Event, to topic: [UInt8]) {
             guard let subscribers = mailboxes[topic] else {
-                return mismatches.recordUndelivered(topic)
+                mismatches.recordUndelivered(topic)
+                return
             }
             let event = event()
             for mailbox in subscribers.values {
@@ -67,11 +70,18 @@ final class ChannelHub: Sendable {
 
     // MARK: Subscribers
 
-    var subscriberCount: Int { state.withLock { $0.mailboxes.values.reduce(0) { $0 + $1.count } } }
+    var subscriberCount: Int {
+        state.withLock { state in
+            state.mailboxes.values.reduce(0) { count, subscribers in count + subscribers.count }
+        }
+    }
 
     func add(_ mailbox: Mailbox, to topic: [UInt8]) {
         state.withLock { state in
-            guard !state.isClosed else { return mailbox.finish() }
+            guard !state.isClosed else {
+                mailbox.finish()
+                return
+            }
             if state.mailboxes[topic] == nil {
                 state.mismatches.add(topic)
             }
@@ -97,7 +107,9 @@ final class ChannelHub: Sendable {
     func close() {
         state.withLock { state in
             state.isClosed = true
-            for mailbox in exchange(&state.mailboxes, with: [:]).values.flatMap(\.values) {
+            let mailboxes = state.mailboxes.values.flatMap(\.values)
+            state.mailboxes = [:]
+            for mailbox in mailboxes {
                 mailbox.finish()
             }
         }
@@ -111,19 +123,23 @@ final class ChannelHub: Sendable {
             if state.isClosed {
                 return false
             }
-            let previous = state.sequence
-            let packet = ChannelPacket(
-                kind: payload == nil ? .lostMessage : .message,
-                sequence: previous + 1,
-                payload: (payload ?? [])[...]
-            )
+
+            var packet = ChannelPacket(kind: .lostMessage, sequence: state.sequence + 1)
+            if let payload {
+                packet = ChannelPacket(kind: .message, sequence: packet.sequence, payload: payload[...])
+            }
             let message = packet.message(channel: name, topic: topic)
+
             // Skip congested connections, because a flood of messages must not make cache requests fail.
             for connection in cluster.directory.all() where !connection.isCongested {
-                if reportGap(to: connection, &state), connection.post(message) {
+                let isUpToDate = reportGap(to: connection, &state)
+                guard isUpToDate else { continue }
+                let isQueued = connection.post(message)
+                if isQueued {
                     state.sent[connection.peer] = packet.sequence
                 }
             }
+
             state.sequence = packet.sequence
             state.deliver(packet.event, to: topic)
             return true
@@ -140,7 +156,9 @@ final class ChannelHub: Sendable {
         if state.sent[connection.peer, default: 0] == state.sequence {
             return true
         }
-        guard connection.post(ChannelPacket(kind: .gap, sequence: state.sequence).message(channel: name)) else { return false }
+        let gap = ChannelPacket(kind: .gap, sequence: state.sequence)
+        let isQueued = connection.post(gap.message(channel: name))
+        guard isQueued else { return false }
         state.sent[connection.peer] = state.sequence
         return true
     }
@@ -167,12 +185,18 @@ final class ChannelHub: Sendable {
                 state.received[sender]?.hasUnreportedStart = false
                 return
             }
-            let isLoss = packet.kind == .gap || last.map { packet.sequence > $0.sequence + 1 } == true
-            let hasUnreportedStart = !isLoss && (last?.hasUnreportedStart ?? (packet.sequence > 1))
-            state.received[sender] = Progress(sequence: packet.sequence, hasUnreportedStart: hasUnreportedStart)
+
+            var isLoss = packet.kind == .gap
+            var hasUnreportedStart = packet.sequence > 1
+            if let last {
+                isLoss = isLoss || packet.sequence > last.sequence + 1
+                hasUnreportedStart = last.hasUnreportedStart
+            }
+            state.received[sender] = Progress(sequence: packet.sequence, hasUnreportedStart: hasUnreportedStart && !isLoss)
             if isLoss {
                 state.reportLoss()
             }
+
             if packet.kind == .gap {
                 return
             }
@@ -204,7 +228,7 @@ final class ChannelHub: Sendable {
     func warn(_ message: Logger.Message, reason: String) {
         let now = ClusterClock.monotonicNanoseconds
         let isDue = warnedAt.withLock { warnedAt in
-            if let warnedAt, now - warnedAt < 60_000_000_000 {
+            if let warnedAt, now - warnedAt < Self.warningIntervalNanoseconds {
                 return false
             }
             warnedAt = now

@@ -19,18 +19,25 @@ struct ChannelPacket {
     var payload: ArraySlice<UInt8> = []
 
     func message(channel: String = "", topic: [UInt8] = []) -> Message {
-        let body = [kind.rawValue] + withUnsafeBytes(of: sequence.bigEndian) { Array($0) } + payload
+        let sequenceBytes = withUnsafeBytes(of: sequence.bigEndian) { Array($0) }
+        let body = [kind.rawValue] + sequenceBytes + payload
         return Message(.publish, cache: Array(channel.utf8), key: topic, body: body)
     }
 }
 
 extension ChannelPacket {
+    private static let sequenceOffset = 1
+    private static let payloadOffset = sequenceOffset + MemoryLayout<UInt64>.size
+
     init?(_ bytes: UnsafeRawBufferPointer) {
-        guard bytes.count >= 9, let kind = Kind(rawValue: bytes[0]) else { return nil }
-        let sequence = UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 1, as: UInt64.self))
-        self.init(kind: kind, sequence: sequence, payload: ArraySlice(bytes.dropFirst(9)))
+        guard bytes.count >= Self.payloadOffset, let kind = Kind(rawValue: bytes[0]) else { return nil }
+        let sequence = UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: Self.sequenceOffset, as: UInt64.self))
+        self.init(kind: kind, sequence: sequence, payload: ArraySlice(bytes.dropFirst(Self.payloadOffset)))
     }
 
     /// The event that the topic's subscribers receive.
-    var event: Mailbox.Event { kind == .message ? .message(Envelope(ByteBuffer(bytes: payload))) : .missed }
+    var event: Mailbox.Event {
+        guard kind == .message else { return .missed }
+        return .message(Envelope(ByteBuffer(bytes: payload)))
+    }
 }

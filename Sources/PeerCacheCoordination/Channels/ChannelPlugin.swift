@@ -79,8 +79,11 @@ final class ChannelPlugin: Plugin, MetricSource {
     /// Says goodbye to all peers, so that a deploy does not cause `.missed`. A connection sends its queued packets before it closes.
     func drain() async {
         close()
-        for connection in cluster.directory.all() where reportGaps(to: connection) {
-            connection.post(ChannelPacket(kind: .goodbye).message())
+        for connection in cluster.directory.all() {
+            let isUpToDate = reportGaps(to: connection)
+            if isUpToDate {
+                connection.post(ChannelPacket(kind: .goodbye).message())
+            }
         }
     }
 
@@ -91,6 +94,7 @@ final class ChannelPlugin: Plugin, MetricSource {
         }
     }
 
+    /// Tells a peer about the messages that it was not sent. Returns false if a notice could not be queued.
     @discardableResult
     private func reportGaps(to connection: PeerConnection) -> Bool {
         hubs.all.allSatisfy { $0.reportGap(to: connection) }
@@ -106,12 +110,15 @@ final class ChannelPlugin: Plugin, MetricSource {
             return true
         }
         guard isDue, let view = routing.view else { return }
+
         let isAnyDisconnected = view.members.contains { member in
             guard member.status.isPlaced, member.record.id != routing.me else { return false }
-            return now - (cluster.directory.disconnectedSince(member.record.id) ?? now) >= Self.disconnectedNanoseconds
+            guard let disconnectedSince = cluster.directory.disconnectedSince(member.record.id) else { return false }
+            return now - disconnectedSince >= Self.disconnectedNanoseconds
         }
         let clock = cluster.now
         let isNoticeDue = state.withLock { $0.deadSenders.isDue(view, clock: clock, now: now) }
+
         for hub in hubs.all {
             if isAnyDisconnected || isNoticeDue {
                 hub.reportLoss()

@@ -5,10 +5,18 @@ internal import PeerCacheEngine
 /// Such a member may only be cut off by a partition, and may keep publishing. This peer cannot tell a partition from a crash, so the
 /// notices continue until the member returns or another peer takes its address. To keep false alarms rare, the intervals double.
 struct DeadSenderNotices {
+    private struct Death: Equatable {
+        let id: PeerID
+        /// The reading of the cluster's clock at which the member was declared dead.
+        let since: UInt64
+    }
+
     private static let firstIntervalNanoseconds: Int64 = 10_000_000_000
+    /// An older death counts as one day old.
+    private static let ageMillisecondsMax: Int64 = 86_400_000
 
     /// The member that died last. Its notices also cover the members that died earlier.
-    private var latest: (id: PeerID, since: UInt64)?
+    private var latest: Death?
     private var diedAt: Int64 = 0
     private var noticedAt: Int64 = 0
 
@@ -16,18 +24,38 @@ struct DeadSenderNotices {
     ///   - clock: The cluster's time, in which the view records deaths.
     ///   - now: The monotonic time in nanoseconds.
     mutating func isDue(_ view: MembershipView, clock: Stamp, now: Int64) -> Bool {
-        let lastUses = Dictionary(view.members.map { ($0.record.address, $0.status.isPresent ? .max : $0.since) }, uniquingKeysWith: max)
-        let dead = view.members.filter { $0.status == .dead && $0.since == lastUses[$0.record.address] }.max { $0.since < $1.since }
-        if let dead, dead.record.id != latest?.id || dead.since != latest?.since {
-            let age = Int64(Stamp(clock: clock.clock - min(clock.clock, dead.since), origin: 0).milliseconds)
-            latest = (dead.record.id, dead.since)
-            diedAt = now - min(age, 86_400_000) * 1_000_000
-            noticedAt = now
-        } else if dead == nil, let id = latest?.id, view.member(id) != nil {
-            latest = nil  // The member has returned or was replaced. If the view has merely purged it, the notices continue.
+        if let death = Self.lastDeath(in: view) {
+            if death != latest {
+                startNotices(for: death, clock: clock, now: now)
+            }
+        } else if let id = latest?.id, view.member(id) != nil {
+            // The member has returned or was replaced. If the view has merely purged it, the notices continue.
+            latest = nil
         }
-        guard latest != nil, now - noticedAt >= max(Self.firstIntervalNanoseconds, noticedAt - diedAt) else { return false }
+
+        guard latest != nil else { return false }
+        let interval = max(Self.firstIntervalNanoseconds, noticedAt - diedAt)
+        guard now - noticedAt >= interval else { return false }
         noticedAt = now
         return true
+    }
+
+    private mutating func startNotices(for death: Death, clock: Stamp, now: Int64) {
+        let age = Stamp(clock: clock.clock - min(clock.clock, death.since), origin: 0)
+        let ageMilliseconds = min(Int64(age.milliseconds), Self.ageMillisecondsMax)
+        latest = death
+        diedAt = now - ageMilliseconds * 1_000_000
+        noticedAt = now
+    }
+
+    /// Returns the most recent death of a member whose address no later member has used.
+    private static func lastDeath(in view: MembershipView) -> Death? {
+        let uses = view.members.map { member in
+            (member.record.address, member.status.isPresent ? UInt64.max : member.since)
+        }
+        let lastUseByAddress = Dictionary(uses, uniquingKeysWith: max)
+        let unreplaced = view.members.filter { $0.status == .dead && $0.since == lastUseByAddress[$0.record.address] }
+        guard let member = unreplaced.max(by: { $0.since < $1.since }) else { return nil }
+        return Death(id: member.record.id, since: member.since)
     }
 }

@@ -34,6 +34,32 @@ final class Mailbox: Sendable {
         var byteCount = 0
         var isFinished = false
 
+        mutating func appendMissed() {
+            if case .missed = events.last {
+                return
+            }
+            events.append(.missed)
+        }
+
+        /// Appends a message. If the buffer overflows, the oldest messages are replaced with `.missed`.
+        mutating func append(_ envelope: Envelope, countMax: Int) {
+            events.append(.message(envelope))
+            messageCount += 1
+            byteCount += envelope.bytes.readableBytes
+            guard isOverfull(countMax: countMax) else { return }
+
+            while isOverfull(countMax: countMax) {
+                _ = removeFirst()
+            }
+            if case .message = events.first {
+                events.prepend(.missed)
+            }
+        }
+
+        private func isOverfull(countMax: Int) -> Bool {
+            messageCount > countMax || byteCount > Mailbox.bytesMax
+        }
+
         mutating func removeFirst() -> Event? {
             let event = events.popFirst()
             if case .message(let envelope) = event {
@@ -57,23 +83,11 @@ final class Mailbox: Sendable {
     func append(_ event: Event) {
         state.withLock { state in
             guard !state.isFinished else { return }
-            guard case .message(let envelope) = event else {
-                if case .missed = state.events.last {
-                } else {
-                    state.events.append(.missed)
-                }
-                return
-            }
-            state.events.append(event)
-            state.messageCount += 1
-            state.byteCount += envelope.bytes.readableBytes
-            var isOverfull: Bool { state.messageCount > countMax || state.byteCount > Self.bytesMax }
-            guard isOverfull else { return }
-            while isOverfull {
-                _ = state.removeFirst()
-            }
-            if case .message = state.events.first {
-                state.events.prepend(.missed)
+            switch event {
+            case .message(let envelope):
+                state.append(envelope, countMax: countMax)
+            case .missed:
+                state.appendMissed()
             }
         }
         changes.notify()

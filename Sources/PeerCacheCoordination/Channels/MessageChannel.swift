@@ -23,7 +23,8 @@ public struct MessageChannel<Message: Sendable>: Sendable {
         // If the peer cannot start, the hub still numbers the message, so that other instances learn of the loss if they connect later.
         let isRunning = (try? await peer.cluster.lifecycle.waitUntilStarted()) != nil
         let payload = isRunning ? encode(message) : nil
-        let isSent = hub.publish(payload, to: Self.bytes(of: topic)) && payload != nil
+        let isOpen = hub.publish(payload, to: Self.bytes(of: topic))
+        let isSent = isOpen && payload != nil
         hub.counters.add(isSent ? .published : .rejected)
         return isSent
     }
@@ -35,7 +36,8 @@ public struct MessageChannel<Message: Sendable>: Sendable {
     ///   - bufferSize: How many unread messages to keep, at least 1. The buffer also holds at most 4 MiB. If it overflows, the oldest
     ///     messages are replaced by `.missed`.
     public func subscribe(to topic: some CacheKey, bufferSize: Int = 1024) -> ChannelSubscription<Message> {
-        ChannelSubscription(Subscriber(to: Self.bytes(of: topic), of: hub, on: peer, countMax: max(1, bufferSize)), codec: codec)
+        let subscriber = Subscriber(to: Self.bytes(of: topic), of: hub, on: peer, countMax: max(1, bufferSize))
+        return ChannelSubscription(subscriber, codec: codec)
     }
 
     private func encode(_ message: Message) -> [UInt8]? {
@@ -59,7 +61,8 @@ public struct MessageChannel<Message: Sendable>: Sendable {
             if bytes.count < WireLimits.keyBytesMax {
                 return Array(bytes)
             }
-            return Array(bytes.prefix(WireLimits.keyBytesMax - 8)) + withUnsafeBytes(of: publicHash(bytes).bigEndian) { Array($0) }
+            let hash = withUnsafeBytes(of: publicHash(bytes).bigEndian) { Array($0) }
+            return Array(bytes.prefix(WireLimits.keyBytesMax - hash.count)) + hash
         }
     }
 }
@@ -82,7 +85,8 @@ extension CachePeer {
                 metadata: [LogKey.name.rawValue: "\(name)"]
             )
         }
-        guard validate("channel", named: name, problem: nil), !cluster.isObserver else {
+        let isValid = validate("channel", named: name, problem: nil)
+        guard isValid, !cluster.isObserver else {
             return MessageChannel(peer: self, hub: ChannelHub(name: name, cluster: cluster, isClosed: true), codec: codec)
         }
         let plugin = engine.plugins.first { ChannelPlugin(cluster: cluster) }

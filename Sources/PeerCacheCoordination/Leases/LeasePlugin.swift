@@ -15,6 +15,9 @@ final class LeasePlugin: Plugin, MetricSource {
         case failed
     }
 
+    /// How long a stopping peer waits for its singletons to release their leases.
+    private static let drainNanoseconds: Int64 = 1_000_000_000
+
     let claims = StripedCounters<ClaimOutcome>()
     let singletons = NamedStates<SingletonStatus>()
     /// Signals that a singleton has released its lease.
@@ -28,7 +31,7 @@ final class LeasePlugin: Plugin, MetricSource {
     }
 
     func drain() async {
-        await releases.wait(until: ClusterClock.monotonicNanoseconds + 1_000_000_000) {
+        await releases.wait(until: ClusterClock.monotonicNanoseconds + Self.drainNanoseconds) {
             singletons.all.allSatisfy { $0.held.load(ordering: .relaxed) == 0 }
         }
     }

@@ -13,7 +13,7 @@ struct LeaseRecord: Codable, Equatable, Sendable {
     /// The number of renewals. It makes each renewal visible to the instances that are waiting for the lease.
     var renewals = 0
     var isReleased = false
-    /// Whether a singleton's holder is an observer without `allowingObservers()`. It is nil in claims, and in the records of 2917800d.
+    /// Whether a singleton's holder is an observer without `allowingObservers()`. It is nil in claims, and if an older version wrote it.
     var isRestricted: Bool?
 }
 
@@ -50,7 +50,9 @@ extension Cluster {
 
     /// Returns a token for a new holder. It is based on the cluster's clock, so tokens keep increasing even if the previous record is lost.
     func fencingToken(above previous: LeaseRecord?) -> Int64 {
-        max(Int64(clamping: clock.nextReading(above: 0)), min(previous?.token ?? 0, .max - 1) + 1)
+        let reading = Int64(clamping: clock.nextReading(above: 0))
+        let previousToken = min(previous?.token ?? 0, .max - 1)
+        return max(reading, previousToken + 1)
     }
 }
 
@@ -61,6 +63,8 @@ enum LeaseChange<Result> {
 }
 
 extension Cache where Key == String, Value == LeaseRecord {
+    private static var updateAttemptsMax: Int { 3 }
+
     /// Updates a record, and tries again if the outcome is unknown. `decide` must therefore recognize a record that it has written itself.
     ///
     /// Unlike `update`, this leaves the expiry alone if the record is kept.
@@ -70,7 +74,7 @@ extension Cache where Key == String, Value == LeaseRecord {
         _ decide: (LeaseRecord?) throws -> LeaseChange<Result>
     ) async throws -> Result {
         let codec = ValueCodec<LeaseRecord>.json
-        var attemptsLeft = 3
+        var attemptsLeft = Self.updateAttemptsMax
         var indeterminate: PeerCacheError?
         while true {
             attemptsLeft -= 1

@@ -10,7 +10,7 @@ struct LeaseWatcher {
         /// A member, or an observer that the application has allowed to run the singleton.
         case intended
         case restrictedObserver
-        /// There is no record, or 2917800d wrote it on a peer that is not in the member list.
+        /// There is no record, or an older version wrote it on a peer that is not in the member list.
         case unknown
     }
 
@@ -43,32 +43,42 @@ struct LeaseWatcher {
     mutating func mayAcquire(_ stored: LeaseRecord?, in cluster: Cluster) -> Bool {
         let now = ClusterClock.monotonicNanoseconds
         let advanced = cluster.clock.advancedNanoseconds
-        // If the record has changed, leases are being stored again, so no instance runs without a stored lease.
-        if stored != nil, record != nil, stored != record {
-            mayHaveSurvivor = false
-        }
-        if stored != record {
-            // If the record has disappeared, it was lost or evicted. Its holder may still be running, and will then write it again.
-            if let stored {
-                holder = stored.isReleased || stored.claimant == claimant ? nil : stored.peer
-            }
-            if stored?.token != record?.token {
-                advancedWhilePresent = advanced
-            }
-            record = stored
-            changedAt = now
-        }
-        firstReadAt = firstReadAt ?? now
+        observe(stored, now: now, advanced: advanced)
         if isRestricted, let stored {
             lastRole = Self.role(ofHolderOf: stored, in: cluster)
         }
+
         guard !yieldsToMembers else { return false }
         guard let holder else { return true }
         // A test's manual clock shortens the wait only after the holder has gone. Otherwise every advance would start a second copy.
         if advanced != advancedWhilePresent, cluster.member(holder)?.status.isPresent == true {
             advancedWhilePresent = advanced
         }
-        return now - changedAt + (advanced - advancedWhilePresent) >= SingletonLease.takeoverNanoseconds
+        let unchangedFor = now - changedAt
+        let advancedSinceGone = advanced - advancedWhilePresent
+        return unchangedFor + advancedSinceGone >= SingletonLease.takeoverNanoseconds
+    }
+
+    private mutating func observe(_ stored: LeaseRecord?, now: Int64, advanced: Int64) {
+        if firstReadAt == nil {
+            firstReadAt = now
+        }
+        guard stored != record else { return }
+
+        // If the record has disappeared, it was lost or evicted. Its holder may still be running, and will then write it again.
+        if let stored {
+            let isFree = stored.isReleased || stored.claimant == claimant
+            holder = isFree ? nil : stored.peer
+            // If the record has changed, leases are being stored again, so no instance runs without a stored lease.
+            if record != nil {
+                mayHaveSurvivor = false
+            }
+        }
+        if stored?.token != record?.token {
+            advancedWhilePresent = advanced
+        }
+        record = stored
+        changedAt = now
     }
 
     private static func role(ofHolderOf record: LeaseRecord, in cluster: Cluster) -> Role {
@@ -116,7 +126,11 @@ extension Cluster {
     /// Whether a member is suspected, or was declared dead for not responding within `duration`.
     func hasLostMember(within duration: Duration) -> Bool {
         let start = now.clock - min(now.clock, UInt64(duration.millisecondsRoundedUp) << 16)
-        return routing.view?.members.contains { $0.status == .suspect || $0.cause == .silent && $0.since > start } ?? false
+        guard let view = routing.view else { return false }
+        return view.members.contains { member in
+            let diedRecently = member.cause == .silent && member.since > start
+            return member.status == .suspect || diedRecently
+        }
     }
 
     fileprivate func member(_ id: String) -> Member? {

@@ -13,6 +13,8 @@ public struct Singleton: Service, Sendable {
     private static let restartDelay = Duration.seconds(5)
     /// How long cancelled work may continue before a warning is logged.
     private static let cancellationWarningDelay = Duration.seconds(2)
+    /// A survivor may exist if a member was lost within the peer's `isolationTimeout` plus this margin.
+    private static let survivorMargin = Duration.seconds(30)
 
     /// Why the holder stopped running the work.
     private enum Ending: Sendable {
@@ -120,33 +122,26 @@ public struct Singleton: Service, Sendable {
         guard !settings.requiresMajority, let partner = peer.engine.replicator.lease.lostPartner else { return nil }
         // A replacement for the lost instance can store the lease if it owns the key.
         let owner = cluster.routing.owner(records.untyped.descriptor.hash(Array(name.utf8)))
-        return owner == cluster.me || owner == partner.id ? partner.unresponsiveFor : nil
+        guard owner == cluster.me || owner == partner.id else { return nil }
+        return partner.unresponsiveFor
     }
 
     private func acquire(_ watcher: inout LeaseWatcher) async -> SingletonLease? {
         if let timeAlone {
-            guard timeAlone >= SingletonLease.aloneNanoseconds, (try? cluster.checkMayAcquireLeases()) != nil else { return nil }
-            log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
-            let token = cluster.fencingToken(above: watcher.record)
-            return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, wasGranted: false)
+            return acquireWithoutMajority(timeAlone: timeAlone, above: watcher.record)
         }
+
         var mayHaveWritten = false
         do {
-            // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
-            // begin before the cluster has replaced that owner.
-            let polled = try await records.get(name)
-            let recently = peer.engine.replicator.lease.isolationTimeout + .seconds(30)
-            watcher.mayHaveSurvivor = watcher.mayHaveSurvivor ?? (!settings.requiresMajority && cluster.hasLostMember(within: recently))
-            let seemsFree = watcher.mayAcquire(polled, in: cluster)
-            if watcher.isAbandonedByMembers {
-                status.warnOnce(.abandonedByMembers)
-            }
-            guard seemsFree || watcher.mayHaveSurvivor == true else { return nil }
+            let shouldTry = try await poll(&watcher)
+            guard shouldTry else { return nil }
+
             let requestedAt = ClusterClock.continuousNanoseconds
             return try await records.updateIdempotently(name) { record in
                 try cluster.checkMayAcquireLeases()
                 let isFree = watcher.mayAcquire(record, in: cluster)
-                guard watcher.hasWaitedForSurvivor(in: cluster), isFree else {
+                let hasWaited = watcher.hasWaitedForSurvivor(in: cluster)
+                guard hasWaited, isFree else {
                     return .keep(nil)
                 }
                 let token = cluster.fencingToken(above: record)
@@ -162,6 +157,37 @@ public struct Singleton: Service, Sendable {
             }
             return nil
         }
+    }
+
+    /// Takes the lease without storing it, once the only other instance has been unresponsive for long enough.
+    private func acquireWithoutMajority(timeAlone: Int64, above previous: LeaseRecord?) -> SingletonLease? {
+        guard timeAlone >= SingletonLease.aloneNanoseconds else { return nil }
+        do {
+            try cluster.checkMayAcquireLeases()
+        } catch {
+            return nil
+        }
+
+        log(.warning, "The only other instance is not responding; starting the singleton although it may still be running there")
+        let token = cluster.fencingToken(above: previous)
+        return SingletonLease(token: token, requestedAt: ClusterClock.continuousNanoseconds, wasGranted: false)
+    }
+
+    /// Reads the lease's record, and returns whether to try to acquire the lease.
+    private func poll(_ watcher: inout LeaseWatcher) async throws -> Bool {
+        // Poll with `get`, which falls back on the replicas. If a lost machine both held the lease and owned its key, the wait can then
+        // begin before the cluster has replaced that owner.
+        let record = try await records.get(name)
+        if watcher.mayHaveSurvivor == nil {
+            let recently = peer.engine.replicator.lease.isolationTimeout + Self.survivorMargin
+            watcher.mayHaveSurvivor = !settings.requiresMajority && cluster.hasLostMember(within: recently)
+        }
+
+        let seemsFree = watcher.mayAcquire(record, in: cluster)
+        if watcher.isAbandonedByMembers {
+            status.warnOnce(.abandonedByMembers)
+        }
+        return seemsFree || watcher.mayHaveSurvivor == true
     }
 
     /// Renews the lease until it is lost or the task is cancelled.
@@ -185,7 +211,10 @@ public struct Singleton: Service, Sendable {
                     }
                     return .keep(false)
                 }
-                guard isRenewed else { return lease.end() }
+                guard isRenewed else {
+                    lease.end()
+                    return
+                }
                 lease.renewed(requestedAt: requestedAt)
                 isStored = true
                 delay = SingletonLease.renewalInterval
@@ -286,7 +315,8 @@ public struct Singleton: Service, Sendable {
     /// Work that ends in response to a shutdown or a lost lease has not failed, so this returns the underlying cause.
     private func cause(of result: Ending, under lease: SingletonLease) -> Ending {
         if Task.isCancelled {
-            return Task.isShuttingDownGracefully && settings.shutdownTimeout > .zero ? .shutdownTimedOut : .shutdown
+            let hadTimeToFinish = Task.isShuttingDownGracefully && settings.shutdownTimeout > .zero
+            return hadTimeToFinish ? .shutdownTimedOut : .shutdown
         }
         guard lease.isHeld else { return .leaseLost }
         if case .threw(let error) = result, !(error is CancellationError) {

@@ -69,7 +69,8 @@ final class SingletonStatus: Sendable {
     }
 
     func warnOnce(_ warning: SingletonWarning) {
-        guard loggedWarnings.withLock({ $0.insert(warning).inserted }) else { return }
+        let isFirst = loggedWarnings.withLock { $0.insert(warning).inserted }
+        guard isFirst else { return }
         logger.warning(warning.message, metadata: [LogKey.name.rawValue: "\(name)"])
     }
 }

@@ -56,7 +56,8 @@ final class LocalCounts: Sendable {
         mutating func store(_ window: RateWindow, _ id: UInt64) {
             let recheckAt = ClusterClock.monotonicNanoseconds + LocalCounts.recheckInterval.nanosecondsSaturating
             let entry = Entry(window: window, recheckAt: recheckAt, recheckAtKeysAdded: keysAdded + LocalCounts.recheckAfterKeys)
-            if recent.updateValue(entry, forKey: id) == nil {
+            let previous = recent.updateValue(entry, forKey: id)
+            if previous == nil {
                 keysAdded += 1
             }
             if recent.count >= LocalCounts.generationSize {
@@ -109,8 +110,9 @@ final class LocalCounts: Sendable {
     ///   owner's window.
     func record(_ answer: RateLimitAnswer, to request: RateLimitRequest, _ id: UInt64, askedAt: UInt64, from owner: PeerID) {
         let end = askedAt + answer.millisecondsLeft
+        let window = RateWindow(start: end - min(end, request.period), count: answer.count)
         state.withLock { state in
-            state.store(RateWindow(start: end - min(end, request.period), count: answer.count), id)
+            state.store(window, id)
             if !state.retryAt.isEmpty {
                 state.retryAt[owner] = nil
             }

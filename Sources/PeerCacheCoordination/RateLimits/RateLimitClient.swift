@@ -32,7 +32,9 @@ struct RateLimitClient: Sendable {
         case .askOwner(let lastSeen):
             request.lastSeen = lastSeen
         }
-        let key = cache.descriptor.key(withUnsafeBytes(of: id.bigEndian) { Array($0) })
+
+        let keyBytes = withUnsafeBytes(of: id.bigEndian) { Array($0) }
+        let key = cache.descriptor.key(keyBytes)
         let routing = cluster.routing
         let owner = routing.owner(key.hash) ?? routing.me
         if local.mayAsk(owner, placement: routing.digest, timeout: cluster.callTimeout) {
@@ -41,15 +43,19 @@ struct RateLimitClient: Sendable {
                 local.record(answer, to: request, id, askedAt: now, from: owner)
                 return answer
             } catch {
-                if local.recordFailure(of: owner, placement: routing.digest) {
-                    cluster.logger.warning(
-                        "Rate limiter cannot reach a key's owner; counting locally until the owner responds",
-                        metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
-                    )
-                }
+                recordFailure(error, of: owner, placement: routing.digest)
             }
         }
         return local.take(request, id, now: cluster.milliseconds)
+    }
+
+    private func recordFailure(_ error: any Error, of owner: PeerID, placement: UInt64) {
+        let shouldWarn = local.recordFailure(of: owner, placement: placement)
+        guard shouldWarn else { return }
+        cluster.logger.warning(
+            "Rate limiter cannot reach a key's owner; counting locally until the owner responds",
+            metadata: [LogKey.cache.rawValue: "\(cache.name)", LogKey.error.rawValue: "\(error)"]
+        )
     }
 
     /// Gets the owner's answer even for a cancelled caller. Otherwise, clients could exceed the limit by closing their connections.
@@ -78,26 +84,25 @@ struct RateLimitClient: Sendable {
     private func update(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer {
         try await cache.client.change(key.bytes) { stored in
             let (answer, content) = RateWindow.take(request, from: stored, now: cluster.milliseconds)
-            return (content.map { .write($0) } ?? .keep, answer)
+            guard let content else { return (.keep, answer) }
+            return (.write(content), answer)
         }
     }
 
     /// Returns nil if the owner does not support the request.
     private func askOwner(_ key: HashedKey, _ request: RateLimitRequest) async throws -> RateLimitAnswer? {
-        let client = KeyRouter(cluster: cluster)
+        let router = KeyRouter(cluster: cluster)
         let strategy = cache.primaryBackup
         // Like a write, the request is sent again if the owner crashes before it responds. That can count one request twice, which is
         // safer than not counting it. For the same reason, a refund is not sent again.
-        return try await client.run(request.isRefund ? .update : .write, key.hash) {
-            step,
-            routing,
-            deadline -> KeyRouter.Attempt<RateLimitAnswer?> in
+        return try await router.run(request.isRefund ? .update : .write, key.hash) { step, routing, deadline in
             guard case .send(let owner) = step, owner != routing.me else {
                 if let answer = RateLimitServer.take(request, key: key, in: cache) {
                     return .done(answer)
                 }
                 return .failed(.refused(hasSamePlacement: true), strategy.notServingError)
             }
+
             let message = cache.descriptor.message(.takeFromRateLimit, key: key.bytes, body: request.bytes)
             let response = await cluster.call(owner, message, timeout: RequestTimeout(deadline), failsIfUnresponsive: true)
             switch response {
@@ -113,7 +118,7 @@ struct RateLimitClient: Sendable {
             case .rejected(.unsupported):
                 return .done(nil)
             case .notOwner(let placement):
-                return .failed(client.refused(under: placement, by: owner, routing), strategy.notServingError)
+                return .failed(router.refused(under: placement, by: owner, routing), strategy.notServingError)
             case .unanswered(.timedOut):
                 throw EngineError(.peerUnreachable, "The key's owner (peer \(owner)) did not respond in time.")
             default:

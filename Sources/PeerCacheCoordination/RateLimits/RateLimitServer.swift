@@ -5,6 +5,8 @@ internal import PeerCacheEngine
 final class RateLimitServer: Plugin, MetricSource {
     /// A limiter stores its counts in a cache whose name is this prefix followed by the limiter's name.
     static let cachePrefix = "peercache.limit."
+    /// A conflict means that another thread has just counted, so a few attempts are normally enough.
+    private static let attemptsMax = 100
 
     let limiters = NamedStates<LocalCounts>()
     let firstSettings = FirstSettings(
@@ -23,22 +25,29 @@ final class RateLimitServer: Plugin, MetricSource {
             return true
         }
         guard let request = callers.accept(message, isForOwner: true) else { return true }
-        let answer = Self.take(take, key: request.key, in: request.cache)
-        request.reply.send(answer.map { .body($0.buffer) } ?? request.cache.cluster.notOwner)
+
+        if let answer = Self.take(take, key: request.key, in: request.cache) {
+            request.reply.send(.body(answer.buffer))
+        } else {
+            request.reply.send(request.cache.cluster.notOwner)
+        }
         return true
     }
 
     /// Counts a request in the local store, and replicates the new count without waiting. This can run on an event loop.
     /// - Returns: Nil if this peer does not serve the key at the moment. The caller then retries.
     static func take(_ request: RateLimitRequest, key: HashedKey, in cache: UntypedCache) -> RateLimitAnswer? {
-        // A conflict means that another thread has just counted, so a few attempts are normally enough.
-        for _ in 0..<100 {
+        for _ in 0..<attemptsMax {
             // Read the stamp before the value. The write succeeds only if the stamp is unchanged, so no concurrent request is lost.
             let seen = VersionedValue(found: nil, latestKnownStamp: cache.entries.knownStamp(key))
             guard cache.owner.replicator.admitRequest(for: key.hash, cache.cluster.routing) else { return nil }
-            let (answer, content) = RateWindow.take(request, from: cache.entries.storedValue(key), now: cache.cluster.milliseconds)
+
+            let stored = cache.entries.storedValue(key)
+            let (answer, content) = RateWindow.take(request, from: stored, now: cache.cluster.milliseconds)
             guard let content else { return answer }
-            switch cache.owner.writeNow(KeyOwner.Write(content: content, versionedValue: seen), to: key).step {
+
+            let write = KeyOwner.Write(content: content, versionedValue: seen)
+            switch cache.owner.writeNow(write, to: key).step {
             case .replicate:
                 return answer
             case .conflict, .superseded, .tooLate:

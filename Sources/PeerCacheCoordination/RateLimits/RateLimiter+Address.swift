@@ -12,13 +12,25 @@ extension RateLimiter where Key == String {
         guard case .v6 = parsed else {
             return parsed.ipAddress ?? ""
         }
-        // These bytes of `sockaddr_in6` are `sin6_addr`. Naming the field would require importing one of NIO's internal C modules.
-        let bytes = parsed.withSockAddr { Array(UnsafeRawBufferPointer(start: $0, count: $1).dropFirst(8).prefix(16)) }
+
+        let bytes = ipv6Bytes(of: parsed)
         // A dual-stack listener reports IPv4 clients as ::ffff:a.b.c.d. Those addresses all have the same first 64 bits.
-        if bytes.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]) {
-            return bytes.suffix(4).map { "\($0)" }.joined(separator: ".")
+        let ipv4MappedPrefix: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]
+        if bytes.starts(with: ipv4MappedPrefix) {
+            let ipv4Bytes = bytes.dropFirst(ipv4MappedPrefix.count)
+            return ipv4Bytes.map { "\($0)" }.joined(separator: ".")
         }
-        return String(bytes.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }, radix: 16) + "/64"
+
+        let network = bytes.withUnsafeBytes { UInt64(bigEndian: $0.loadUnaligned(as: UInt64.self)) }
+        return String(network, radix: 16) + "/64"
+    }
+
+    private static func ipv6Bytes(of address: SocketAddress) -> [UInt8] {
+        // These bytes of `sockaddr_in6` are `sin6_addr`. Naming the field would require importing one of NIO's internal C modules.
+        let addressField = 8..<24
+        return address.withSockAddr { pointer, size in
+            Array(UnsafeRawBufferPointer(start: pointer, count: size)[addressField])
+        }
     }
 
     /// Removes surrounding whitespace, and the port that some proxies append, as in `192.0.2.1:443` or `[2001:db8::1]:443`.

@@ -81,7 +81,11 @@ public struct RateLimitDecision: Sendable, Hashable {
     public var retryAfter: Duration? { isAllowed ? nil : resetAfter }
 
     /// ``retryAfter`` in whole seconds, rounded up, for the HTTP header `Retry-After`.
-    public var retryAfterSeconds: Int? { retryAfter.map { Int(clamping: ($0.millisecondsRoundedUp + 999) / 1000) } }
+    public var retryAfterSeconds: Int? {
+        guard let retryAfter else { return nil }
+        let seconds = (retryAfter.millisecondsRoundedUp + 999) / 1000
+        return Int(clamping: seconds)
+    }
 }
 
 extension CachePeer {
@@ -105,15 +109,23 @@ extension CachePeer {
         memoryMax: CachePeerConfiguration.ByteCount? = nil
     ) -> RateLimiter<Key> {
         let validPeriod = min(max(period, .milliseconds(1)), .milliseconds(RateLimitRequest.periodMax))
-        let periodProblem = period == validPeriod ? nil : "the period is \(period); use 1 ms...365 days"
-        validate("rate limiter", named: name, problem: limit < 0 ? "the limit is \(limit); use zero or more" : periodProblem)
+        var problem: String?
+        if limit < 0 {
+            problem = "the limit is \(limit); use zero or more"
+        } else if period != validPeriod {
+            problem = "the period is \(period); use 1 ms...365 days"
+        }
+        validate("rate limiter", named: name, problem: problem)
 
-        let bytesMax = memoryMax?.bytes ?? max(ByteStore.quotaMin, memoryBytes / 32)
+        let defaultBytesMax = max(ByteStore.quotaMin, memoryBytes / 32)
+        let bytesMax = memoryMax?.bytes ?? defaultBytesMax
         var options = CacheOptions(nearFor: .zero, memoryMax: .bytes(bytesMax), tier: false, acrossRegions: .nothing)
         options.announcesMemoryMax = true
+
         let plugin = engine.plugins.first { RateLimitServer(callers: engine.callers) }
         let counts = cache(RateLimitServer.cachePrefix + name, key: UInt64.self, value: ByteBuffer.self, options: options)
         let local = plugin.limiters.state(named: name) { LocalCounts() }
+
         let settings = "\(limit) per \(period), key \(Key.self), memoryMax \(bytesMax) bytes"
         plugin.firstSettings.check(settings, name: name, logger: logger)
         return RateLimiter(limit: max(0, limit), period: validPeriod, client: RateLimitClient(cache: counts.untyped, local: local))

@@ -5,7 +5,8 @@ internal import PeerCacheEngine
 
 /// The parameters of one `take`. The request carries the limit, so the key's owner can count without having created the limiter.
 struct RateLimitRequest: Sendable {
-    static let periodMax: UInt64 = 365 * 86_400_000
+    /// The longest period, which is 365 days.
+    static let periodMax: UInt64 = 365 * 24 * 60 * 60 * 1000
 
     let limit: UInt64
     let period: UInt64
@@ -24,13 +25,14 @@ struct RateLimitRequest: Sendable {
 
 extension RateLimitRequest {
     /// The size of the limit, period and cost. The other fields are sent only if they are used.
-    private static let shortSize = 24
-    private static let fullSize = 48
+    private static let shortSize = 3 * fieldSize
+    private static let fullSize = 6 * fieldSize
+    private static let fieldSize = MemoryLayout<UInt64>.size
 
     init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count >= Self.shortSize else { return nil }
         func field(_ index: Int) -> UInt64 {
-            UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: 8 * index, as: UInt64.self))
+            UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: index * Self.fieldSize, as: UInt64.self))
         }
         self.init(limit: field(0), period: field(1), cost: field(2))
         guard 1...Self.periodMax ~= period else { return nil }
@@ -59,6 +61,9 @@ struct RateLimitAnswer: Sendable {
 }
 
 extension RateLimitAnswer {
+    /// The size of the flag, the count and the time left.
+    private static let encodedSize = 17
+
     init?(_ buffer: ByteBuffer) {
         var buffer = buffer
         guard let (isAllowed, count, left) = buffer.readMultipleIntegers(as: (UInt8, UInt64, UInt64).self) else { return nil }
@@ -66,7 +71,7 @@ extension RateLimitAnswer {
     }
 
     var buffer: ByteBuffer {
-        var buffer = ByteBufferAllocator().buffer(capacity: 17)
+        var buffer = ByteBufferAllocator().buffer(capacity: Self.encodedSize)
         buffer.writeMultipleIntegers(UInt8(isAllowed ? 1 : 0), count, millisecondsLeft)
         return buffer
     }
@@ -74,6 +79,9 @@ extension RateLimitAnswer {
 
 /// A key's current window. It records its start instead of its end, so that a deploy can change the period of open windows.
 struct RateWindow: Sendable {
+    /// The size of the start and the count in the store.
+    private static let encodedSize = 16
+
     /// The cluster time of the window's first request. The default is a window that ended long ago.
     var start: UInt64 = 0
     var count: UInt64 = 0
@@ -91,7 +99,9 @@ struct RateWindow: Sendable {
             count -= min(count, request.refund)
             return RateLimitAnswer(isAllowed: true, count: count, millisecondsLeft: request.period - age)
         }
-        let isAllowed = request.cost <= request.limit - min(count, request.limit)
+
+        let remaining = request.limit - min(count, request.limit)
+        let isAllowed = request.cost <= remaining
         if isAllowed {
             count += request.cost
         }
@@ -107,6 +117,7 @@ struct RateWindow: Sendable {
             window = RateWindow(start: start, count: count)
         }
         let answer = window.take(request, now: now)
+
         // A refund is stored even if it leaves a count of zero. Otherwise, the next caller would restore the count that it last saw.
         let isChanged = request.isRefund || (answer.isAllowed && request.cost > 0)
         // The entry must last as long as the window. It does not if it was evicted, or if a deploy has made the period longer.
@@ -114,9 +125,11 @@ struct RateWindow: Sendable {
         guard isChanged || outlastsEntry else {
             return (answer, nil)
         }
-        var buffer = ByteBufferAllocator().buffer(capacity: 16)
+
+        var buffer = ByteBufferAllocator().buffer(capacity: encodedSize)
         buffer.writeMultipleIntegers(window.start, window.count)
         // The store can expire an entry up to one tick early, which would end the window too soon.
-        return (answer, .value(buffer, ttl: .milliseconds(answer.millisecondsLeft + 2 * Tick.milliseconds), isFill: false))
+        let ttl = Duration.milliseconds(answer.millisecondsLeft + 2 * Tick.milliseconds)
+        return (answer, .value(buffer, ttl: ttl, isFill: false))
     }
 }
