@@ -34,7 +34,10 @@ package final class CacheTier: BackingStore {
     }
 
     package func whenWritten(_ key: OwnedKey, _ next: @escaping @Sendable () -> Void) {
-        let mustWait = tier.state.withLock { !$0.link.isUnavailable && $0.outbox.wait(for: key, next) }
+        let mustWait = tier.state.withLock { state in
+            guard !state.link.isUnavailable else { return false }
+            return state.outbox.wait(for: key, next)
+        }
         if mustWait {
             tier.flush()
         } else {
@@ -45,7 +48,8 @@ package final class CacheTier: BackingStore {
     package func clear(_ cache: CacheIndex, upTo stamp: Stamp, _ next: @escaping @Sendable () -> Void) {
         let mustWait = tier.state.withLock { state in
             state.outbox.clear(cache, upTo: stamp)
-            return !state.link.isUnavailable && state.outbox.wait(for: cache, next)
+            guard !state.link.isUnavailable else { return false }
+            return state.outbox.wait(for: cache, next)
         }
         if mustWait {
             tier.flush()
@@ -66,27 +70,35 @@ package final class CacheTier: BackingStore {
         stamp: Stamp
     ) async -> ReadThrough {
         guard let result = await tier.read(key, of: cache, keyFormat) else { return .unknown }
-        guard case .record(let record) = result, case .value(let value, let end, let types, _) = record.content else {
+        guard case .record(let record) = result, case .value(let value, let expiresAt, let typeFingerprint, _) = record.content else {
             statistics.counters.add(.tierMisses)
             return .miss
         }
+
         // The previous owner removed the key, but died before it could write the removal to the tier.
         if let info = key.withView(entries.storedInfo), info.isTombstone, info.stamp >= record.stamp {
             writeBehind(OwnedKey(key, of: cache), hash: key.hash, info.stamp)
             return .unknown
         }
+
         let now = tier.cluster.milliseconds
-        // The record may come from an earlier cluster whose clock was ahead of ours. Shorten the TTL by that difference.
-        let skew = record.stamp.milliseconds > now ? record.stamp.milliseconds - now : 0
-        let remaining = end.map { $0 > now + skew ? $0 - now - skew : 0 }
-        let isValid =
-            cache.acceptsFingerprint(types: types) && (types != 0 || !cache.types.isVersioned) && value.count <= tier.cluster.valueBytesMax
-        guard remaining != 0, isValid else {
+        let lacksFingerprint = typeFingerprint == 0 && cache.types.isVersioned
+        let hasCompatibleTypes = cache.acceptsFingerprint(types: typeFingerprint) && !lacksFingerprint
+        guard hasCompatibleTypes, value.count <= tier.cluster.valueBytesMax else {
             statistics.counters.add(.tierMisses)
-            return isValid ? .miss : .unknown
+            return .unknown
         }
+
+        // The record may come from an earlier cluster whose clock was ahead of ours. In that case, count the TTL from the record's stamp.
+        let start = max(now, record.stamp.milliseconds)
+        if let expiresAt, expiresAt <= start {
+            statistics.counters.add(.tierMisses)
+            return .miss
+        }
+
         statistics.counters.add(.tierHits)
-        let age = now > stamp.milliseconds ? now - stamp.milliseconds : 0
+        let remaining = expiresAt.map { $0 - start }
+        let age = now - min(now, stamp.milliseconds)
         let ttl = remaining.map { Duration(milliseconds: $0 + age) }
         let found = FoundValue(bytes: ByteBuffer(bytes: value), stamp: stamp, ttlMilliseconds: remaining, source: .own)
         return .found(found, ttl: ttl)
@@ -100,22 +112,30 @@ extension Tier {
         await waitUntilStarted()
         let ownedKey = OwnedKey(key, of: cache)
         let expected = state.withLock { state -> (datasetID: String, watermark: TierWatermark?)? in
-            state.link.isUp && !state.outbox.covers(ownedKey) ? (datasetID: state.datasetID, watermark: state.watermarks[cache.index]) : nil
+            guard state.link.isUp, !state.outbox.covers(ownedKey) else { return nil }
+            return (datasetID: state.datasetID, watermark: state.watermarks[cache.index])
         }
         guard let expected else { return nil }
+
         let keys = [names.entry(key.bytes), names.watermarkKey]
         guard let values = await call({ try await $0.read(keys) }) else { return nil }
         guard values.count == keys.count else {
             markFailed("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
             return nil
         }
-        let storedWatermark = TierWatermark(values[1], in: expected.datasetID)
+        let entryValue = values[0]
+        let watermarkValue = values[1]
+
+        let storedWatermark = TierWatermark(watermarkValue, in: expected.datasetID)
         // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
         if storedWatermark == nil || storedWatermark != expected.watermark {
             state.withLock { $0.nextWatermarkCheck = .min }
         }
-        guard let watermark = storedWatermark ?? (values[1] == nil ? expected.watermark : nil) else { return nil }
-        guard let record = values[0].flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
+        // The known watermark can replace a lost one, but not one that is invalid or belongs to another dataset.
+        let effectiveWatermark = watermarkValue == nil ? expected.watermark : storedWatermark
+        guard let watermark = effectiveWatermark else { return nil }
+
+        guard let record = entryValue.flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
         if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {
             return .miss
         }

@@ -20,6 +20,13 @@ package final class RedisTierStore: TierBackend {
         package let description: String
     }
 
+    /// The results of the write script, other than 1 for a stored record.
+    private static let newerRecordExists: Int64 = 0
+    private static let serverIsFull: Int64 = 2
+    /// A connection accepts replies of at least this size, even if values are smaller, because `INFO` needs the room.
+    private static let replyLimitMin = 1 << 20
+    private static let warningIntervalNanoseconds: Int64 = 60_000_000_000
+
     private let address: RedisAddress
     private let group: any EventLoopGroup
     private let valueBytesMax: Int
@@ -60,7 +67,8 @@ package final class RedisTierStore: TierBackend {
     }
 
     private func replace(with connections: Connections?) {
-        self.connections.withLock { exchange(&$0, with: connections) }?.close()
+        let previous = self.connections.withLock { exchange(&$0, with: connections) }
+        previous?.close()
     }
 
     private func connected() throws -> Connections {
@@ -74,11 +82,13 @@ package final class RedisTierStore: TierBackend {
         for key in keys {
             commands.append(Array("GETRANGE".utf8), key, [UInt8(ascii: "0")], Array("\(valueBytesMax)".utf8))
         }
-        return try await connected().reads.send(commands).map { reply in
+        let replies = try await connected().reads.send(commands)
+        return try replies.map { reply in
             guard case .bytes(let bytes) = reply else {
                 throw Self.serverError(reply)
             }
-            return bytes.isEmpty || bytes.count > valueBytesMax ? nil : bytes
+            let isUsable = !bytes.isEmpty && bytes.count <= valueBytesMax
+            return isUsable ? bytes : nil
         }
     }
 
@@ -86,7 +96,11 @@ package final class RedisTierStore: TierBackend {
         let connections = try connected()
         var commands = RedisCommands()
         for entry in entries {
-            let ttlMilliseconds = entry.lifetime.map { max(1, $0.nanosecondsSaturating / 1_000_000) } ?? 0
+            // The script treats a TTL of 0 as no expiry.
+            var ttlMilliseconds: Int64 = 0
+            if let lifetime = entry.lifetime {
+                ttlMilliseconds = max(1, lifetime.nanosecondsSaturating / 1_000_000)
+            }
             commands.append(
                 Array("EVALSHA".utf8),
                 connections.script,
@@ -96,20 +110,18 @@ package final class RedisTierStore: TierBackend {
                 Array("\(ttlMilliseconds)".utf8)
             )
         }
-        var hasRoom = true
-        let results = try await connections.writes.send(commands).map { reply in
+
+        let replies = try await connections.writes.send(commands)
+        let codes = try replies.map { reply in
             guard case .integer(let code) = reply else {
                 throw Self.serverError(reply)
             }
-            if code == 2 {
-                hasRoom = false
-            }
-            return code != 0
+            return code
         }
-        if !hasRoom {
+        if codes.contains(where: { $0 == Self.serverIsFull }) {
             warnOfFullServer()
         }
-        return results
+        return codes.map { $0 != Self.newerRecordExists }
     }
 
     // MARK: Connecting
@@ -121,47 +133,61 @@ package final class RedisTierStore: TierBackend {
     }
 
     private func open() async throws -> Opened {
-        let connection = try await RedisConnection.open(address, group: group, bytesMax: max(valueBytesMax + 1, 1 << 20))
+        let connection = try await RedisConnection.open(address, group: group, bytesMax: max(valueBytesMax + 1, Self.replyLimitMin))
         do {
-            var commands = RedisCommands()
-            // `AUTH` must come first. Otherwise some servers do not report that it failed.
-            if let password = address.password {
-                if let user = address.user {
-                    commands.append("AUTH", user, password)
-                } else {
-                    commands.append("AUTH", password)
-                }
-            }
-            let authCount = commands.count
-            commands.append("INFO", "server")
-            commands.append("INFO", "replication")
-            commands.append("SELECT", "\(address.database)")
-            // Check that the server accepts writes. Deleting an unused key is a harmless way to test this.
-            commands.append("DEL", "peercache:1:")
-            commands.append("SCRIPT", "LOAD", Self.script)
-            let replies = try await connection.send(commands)
-            if let error = replies.prefix(authCount).first(where: \.isError) {
-                throw Self.serverError(error)
-            }
-            let rest = replies.dropFirst(authCount)
-            var info = try Self.info(rest.prefix(2))
-            if Self.isCluster(info) {
-                var clusterQuery = RedisCommands()
-                clusterQuery.append("CLUSTER", "INFO")
-                info.merge(try Self.info(try await connection.send(clusterQuery))) { old, _ in old }
-            }
-            let datasetID = try Self.datasetID(info)
-            if let error = rest.dropFirst(2).first(where: \.isError) {
-                throw Self.serverError(error)
-            }
-            guard case .bytes(let script)? = rest.last else {
-                throw Self.serverError(.null)
-            }
-            return Opened(connection: connection, datasetID: datasetID, script: script)
+            return try await setUp(connection)
         } catch {
             connection.close()
             throw error
         }
+    }
+
+    /// Authenticates, checks that the server is suitable, selects the database and loads the write script.
+    private func setUp(_ connection: RedisConnection) async throws -> Opened {
+        var commands = RedisCommands()
+        // `AUTH` must come first. Otherwise some servers do not report that it failed.
+        if let password = address.password {
+            if let user = address.user {
+                commands.append("AUTH", user, password)
+            } else {
+                commands.append("AUTH", password)
+            }
+        }
+        let authEnd = commands.count
+        commands.append("INFO", "server")
+        commands.append("INFO", "replication")
+        let infoEnd = commands.count
+        commands.append("SELECT", "\(address.database)")
+        // Check that the server accepts writes. Deleting an unused key is a harmless way to test this.
+        commands.append("DEL", "peercache:1:")
+        commands.append("SCRIPT", "LOAD", Self.script)
+
+        let replies = try await connection.send(commands)
+        try Self.throwFirstError(in: replies.prefix(authEnd))
+        let datasetID = try await Self.readDatasetID(from: replies.prefix(infoEnd).dropFirst(authEnd), connection)
+        try Self.throwFirstError(in: replies.dropFirst(infoEnd))
+        guard case .bytes(let script)? = replies.last else {
+            throw Self.serverError(.null)
+        }
+        return Opened(connection: connection, datasetID: datasetID, script: script)
+    }
+
+    private static func throwFirstError(in replies: ArraySlice<RedisReply>) throws {
+        if let error = replies.first(where: \.isError) {
+            throw serverError(error)
+        }
+    }
+
+    /// Derives the dataset ID from the replies to `INFO`. In cluster mode, it also asks the server for the size of the cluster.
+    private static func readDatasetID(from replies: ArraySlice<RedisReply>, _ connection: RedisConnection) async throws -> String {
+        var fields = try info(replies)
+        if isCluster(fields) {
+            var query = RedisCommands()
+            query.append("CLUSTER", "INFO")
+            let clusterFields = try info(try await connection.send(query))
+            fields.merge(clusterFields) { old, _ in old }
+        }
+        return try datasetID(fields)
     }
 
     package static func info(_ replies: some Sequence<RedisReply>) throws(ServerError) -> [Substring: Substring] {
@@ -231,9 +257,11 @@ package final class RedisTierStore: TierBackend {
 
     private func warnOfFullServer() {
         let now = ClusterClock.monotonicNanoseconds
-        let shouldWarn = warnedAt.withLock { last in
-            guard last.map({ now - $0 > 60_000_000_000 }) ?? true else { return false }
-            last = now
+        let shouldWarn = warnedAt.withLock { warnedAt in
+            if let warnedAt, now - warnedAt <= Self.warningIntervalNanoseconds {
+                return false
+            }
+            warnedAt = now
             return true
         }
         if shouldWarn {

@@ -4,20 +4,31 @@ internal import PeerCacheEngine
 extension Tier {
     /// A resend pauses while the outbox holds more than this many changes.
     private static let waitingMax = 512
+    /// A resend also covers this many milliseconds before the outage or takeover, for the writes that were in flight.
+    private static let inFlightMilliseconds: Int64 = 10_000
 
     /// Resends the recent entries of the slots that this peer has taken over. The previous owner may have died before writing them.
     func resendAfterTakeover() {
         let routing = cluster.routing
         let now = ClusterClock.monotonicNanoseconds
-        let (old, outage) = state.withLock { (exchange(&$0.routing, with: routing), $0.link.outage(at: now)) }
-        guard let old, old.digest != routing.digest, !old.placement.isEmpty, routing.myIndex != nil else { return }
-        // Resend everything from the start of the last store outage, if there was one. Add ten seconds for writes that were in flight.
-        let age = UInt64(max(0, now - (outage ?? now)) / 1_000_000 + 10_000)
+        let (old, outageStart) = state.withLock { state in
+            let old = exchange(&state.routing, with: routing)
+            return (old, state.link.outage(at: now))
+        }
+        guard let old, old.digest != routing.digest else { return }
+        guard !old.placement.isEmpty, routing.myIndex != nil else { return }
+
+        // Resend everything from the start of the last store outage, if there was one.
+        let sinceOutage = max(0, now - (outageStart ?? now))
+        let age = UInt64(sinceOutage / 1_000_000 + Self.inFlightMilliseconds)
         let clock = cluster.milliseconds
-        let since = clock > age ? clock - age : 0
+        let since = clock - min(clock, age)
         _ = tasks.start {
-            for slot in Slot.all where routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me {
-                self.enqueueEntries(slot, since: since)
+            for slot in Slot.all {
+                let isTakenOver = routing.placement.owner(of: slot) == routing.me && old.placement.owner(of: slot) != old.me
+                if isTakenOver {
+                    self.enqueueEntries(slot, since: since)
+                }
             }
             self.flush()
         }
@@ -33,27 +44,32 @@ extension Tier {
             return state.datasetID
         }
         guard let datasetID else { return }
+
         let task = tasks.start {
             let isComplete = await self.resendAll(datasetID)
-            self.state.withLock { state in
-                state.isResending = false
-                if !isComplete {
-                    state.resentDatasetID = ""
-                }
-            }
+            self.endResend(isComplete: isComplete)
         }
         if task == nil {
-            state.withLock {
-                $0.isResending = false
-                $0.resentDatasetID = ""
+            endResend(isComplete: false)
+        }
+    }
+
+    private func endResend(isComplete: Bool) {
+        state.withLock { state in
+            state.isResending = false
+            if !isComplete {
+                state.resentDatasetID = ""
             }
         }
     }
 
+    /// Returns whether all entries were queued.
     private func resendAll(_ datasetID: String) async -> Bool {
-        guard caches.all.contains(where: { cacheTier(of: $0) != nil && replicator.store.usage(of: $0.index).entries > 0 }) else {
-            return true
+        let hasEntries = caches.all.contains { cache in
+            cacheTier(of: cache) != nil && replicator.store.usage(of: cache.index).entries > 0
         }
+        guard hasEntries else { return true }
+
         for slot in Slot.all where cluster.routing.placement.owner(of: slot) == cluster.me {
             // Wait until any takeover of the slot is complete, because the slot may still receive newer entries.
             while replicator.availability(of: slot) != .owner || !replicator.lease.isHeld {

@@ -7,39 +7,60 @@ extension Tier {
     private static let expiryGracePeriod = Duration.seconds(60)
     /// The maximum size of one write operation. A value that is larger than this is still written.
     private static let bytesMax = 1 << 20
+    /// The longest interval between two checks of the watermarks by one peer.
+    private static let checkIntervalSecondsMax = 10
+    /// A stamp counts as being in the future if it is ahead by more than this. The clocks of connected peers differ by much less.
+    private static let clockMarginMilliseconds: UInt64 = 500
 
     // MARK: Watermarks
+
+    /// The watermarks that a task reads from the store.
+    private struct WatermarkCheck: Sendable {
+        let caches: [UntypedCache]
+        let datasetID: String
+        /// Whether this peer knows no watermark for these caches yet. No changes are written until it does.
+        let isCreating: Bool
+    }
 
     /// Ensures that each cache has a watermark in the current dataset, because a cache's entries are invalid without a watermark. This
     /// method also reads the watermarks periodically. A full server evicts the least-read keys first, so the reads protect the watermarks.
     package func ensureWatermarks() {
         let caches = caches.all.filter { cacheTier(of: $0) != nil }
         // Scale the interval with the cluster's size, so that all peers together read each watermark about once a second.
-        let checkInterval = Int64(max(1, min(cluster.routing.placement.members.count, 10))) * 1_000_000_000
-        let (checked, isMissing, datasetID) = state.withLock { state -> ([UntypedCache], Bool, String) in
-            let now = ClusterClock.monotonicNanoseconds
-            guard state.link.isUp, !state.isCreatingWatermarks else {
-                return ([], false, "")
-            }
-            let missing = caches.filter { state.watermarks[$0.index] == nil }
-            guard !missing.isEmpty || now >= state.nextWatermarkCheck else {
-                return ([], false, "")
-            }
-            if missing.isEmpty {
-                state.nextWatermarkCheck = now + checkInterval
-            }
-            state.isCreatingWatermarks = !missing.isEmpty
-            return (missing.isEmpty ? caches : missing, !missing.isEmpty, state.datasetID)
-        }
-        guard !checked.isEmpty else { return }
+        let memberCount = cluster.routing.placement.members.count
+        let intervalSeconds = max(1, min(memberCount, Self.checkIntervalSecondsMax))
+        let interval = Int64(intervalSeconds) * 1_000_000_000
+        let check = state.withLock { Self.beginWatermarkCheck(of: caches, interval: interval, &$0) }
+        guard let check, !check.caches.isEmpty else { return }
+
         let task = tasks.start {
-            await self.ensureWatermarks(checked, datasetID)
-            if isMissing {
-                self.state.withLock { $0.isCreatingWatermarks = false }
-            }
+            await self.ensureWatermarks(check.caches, check.datasetID)
+            self.end(check)
             self.flush()
         }
-        if task == nil, isMissing {
+        if task == nil {
+            end(check)
+        }
+    }
+
+    /// Returns the check that is due, if there is one. Missing watermarks take priority over the periodic check.
+    private static func beginWatermarkCheck(of caches: [UntypedCache], interval: Int64, _ state: inout State) -> WatermarkCheck? {
+        let now = ClusterClock.monotonicNanoseconds
+        guard state.link.isUp, !state.isCreatingWatermarks else { return nil }
+
+        let missing = caches.filter { state.watermarks[$0.index] == nil }
+        if !missing.isEmpty {
+            state.isCreatingWatermarks = true
+            return WatermarkCheck(caches: missing, datasetID: state.datasetID, isCreating: true)
+        }
+
+        guard now >= state.nextWatermarkCheck else { return nil }
+        state.nextWatermarkCheck = now + interval
+        return WatermarkCheck(caches: caches, datasetID: state.datasetID, isCreating: false)
+    }
+
+    private func end(_ check: WatermarkCheck) {
+        if check.isCreating {
             state.withLock { $0.isCreatingWatermarks = false }
         }
     }
@@ -48,39 +69,53 @@ extension Tier {
         let keys = caches.compactMap { cacheTier(of: $0)?.keyFormat.watermarkKey }
         guard let values = await call({ try await $0.read(keys) }), values.count == caches.count else { return }
         for (cache, value) in zip(caches, values) {
-            let stored = TierWatermark(value, in: datasetID)
-            let now = cluster.makeStamp(above: .zero)
-            // The clock may have moved backwards since the cache was registered.
-            let since = min(cacheTier(of: cache)?.registeredAt ?? now, now)
-            let isOtherDataset = state.withLock { state in
-                guard state.datasetID == datasetID else { return false }
-                let known = state.watermarks[cache.index]
-                if let stored, stored.stamp >= known?.stamp ?? .zero {
-                    state.watermarks[cache.index] = stored
-                    return false
-                }
-                let record = value.flatMap(TierRecord.init)
-                if known != nil, stored == nil, record != nil {
-                    state.watermarks[cache.index] = nil
-                    return true
-                }
-                // A watermark from another dataset is simply replaced, because that dataset's entries are invalid anyway. If there is no
-                // watermark at all, the store may have evicted it, and it may have recorded a `removeAll`. Removed entries must not come
-                // back, so trust only the entries that were written after this peer registered the cache.
-                let watermark =
-                    known
-                    ?? TierWatermark(
-                        stamp: record?.stamp.successor ?? (state.isNewDataset ? Stamp.zero.successor : since),
-                        datasetID: datasetID
-                    )
-                state.watermarks[cache.index] = watermark
-                state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
+            let isSameDataset = reconcileWatermark(of: cache, withStored: value, in: datasetID)
+            guard isSameDataset else {
+                // Reconnect to read the dataset ID again.
+                markFailed("other peers found a different dataset in the store")
+                return
+            }
+        }
+    }
+
+    /// Adopts the store's watermark, or queues a write of it if the store's is missing or outdated.
+    /// - Returns: False if other peers have replaced the watermark with one of a different dataset.
+    private func reconcileWatermark(of cache: UntypedCache, withStored value: [UInt8]?, in datasetID: String) -> Bool {
+        let stored = TierWatermark(value, in: datasetID)
+        let now = cluster.makeStamp(above: .zero)
+        // The clock may have moved backwards since the cache was registered.
+        let registeredAt = min(cacheTier(of: cache)?.registeredAt ?? now, now)
+
+        return state.withLock { state in
+            guard state.datasetID == datasetID else { return true }
+            let known = state.watermarks[cache.index]
+            if let stored, stored.stamp >= (known?.stamp ?? .zero) {
+                state.watermarks[cache.index] = stored
+                return true
+            }
+
+            let record = value.flatMap(TierRecord.init)
+            if known != nil, stored == nil, record != nil {
+                state.watermarks[cache.index] = nil
                 return false
             }
-            // The watermark belongs to a different dataset, so reconnect to read the dataset ID again.
-            if isOtherDataset {
-                return markFailed("other peers found a different dataset in the store")
+
+            let watermark: TierWatermark
+            if let known {
+                watermark = known
+            } else if let record {
+                // A watermark from another dataset is simply replaced, because that dataset's entries are invalid anyway.
+                watermark = TierWatermark(stamp: record.stamp.successor, datasetID: datasetID)
+            } else if state.isNewDataset {
+                watermark = TierWatermark(stamp: Stamp.zero.successor, datasetID: datasetID)
+            } else {
+                // The store may have evicted the watermark, which may have recorded a `removeAll`. Removed entries must not come back, so
+                // trust only the entries that were written after this peer registered the cache.
+                watermark = TierWatermark(stamp: registeredAt, datasetID: datasetID)
             }
+            state.watermarks[cache.index] = watermark
+            state.outbox.clear(cache.index, upTo: watermark.stamp, keepsChanges: true)
+            return true
         }
     }
 
@@ -90,12 +125,14 @@ extension Tier {
     package func flush() {
         let shouldStart = state.withLock { state in
             // Wait until every cache has a watermark, because a watermark created later would invalidate the entries written now.
-            guard state.link.isUp, !state.isFlushing, !state.isCreatingWatermarks, !state.outbox.isEmpty else { return false }
+            guard state.link.isUp, !state.isCreatingWatermarks else { return false }
+            guard !state.isFlushing, !state.outbox.isEmpty else { return false }
             state.isFlushing = true
             return true
         }
         guard shouldStart else { return }
-        if tasks.start({ await self.flushAll() }) == nil {
+        let task = tasks.start { await self.flushAll() }
+        if task == nil {
             state.withLock { $0.isFlushing = false }
         }
     }
@@ -107,24 +144,27 @@ extension Tier {
                 if batch.isEmpty {
                     state.isFlushing = false
                 }
-                for pendingClear in batch.clears {
-                    let known = state.watermarks[pendingClear.cache] ?? TierWatermark(stamp: .zero, datasetID: state.datasetID)
-                    state.watermarks[pendingClear.cache] = TierWatermark(
-                        stamp: max(known.stamp, pendingClear.stamp),
-                        datasetID: known.datasetID
-                    )
+                for clear in batch.clears {
+                    var watermark = state.watermarks[clear.cache] ?? TierWatermark(stamp: .zero, datasetID: state.datasetID)
+                    watermark.stamp = max(watermark.stamp, clear.stamp)
+                    state.watermarks[clear.cache] = watermark
                 }
                 return (batch, state.watermarks)
             }
             guard !batch.isEmpty else { return }
-            guard await flush(batch, watermarks) else {
+
+            let isWritten = await flush(batch, watermarks)
+            guard isWritten else {
                 // The next tick tries again.
-                return state.withLock { state in
+                state.withLock { state in
                     state.outbox.requeue(batch)
                     state.isFlushing = false
                 }
+                return
             }
-            for waiter in state.withLock({ $0.outbox.acknowledge(batch) }) {
+
+            let waiters = state.withLock { $0.outbox.acknowledge(batch) }
+            for waiter in waiters {
                 waiter()
             }
         }
@@ -133,22 +173,25 @@ extension Tier {
     private func flush(_ batch: Outbox.Batch, _ watermarks: [CacheIndex: TierWatermark]) async -> Bool {
         let caches = caches.byIndex
         // A newly registered cache has no watermark yet. The batch is retried once it has one.
-        guard batch.changes.allSatisfy({ watermarks[$0.key.cache] != nil || cacheTier(of: caches[$0.key.cache]) == nil }) else {
+        let lacksWatermark = batch.changes.contains { change in
+            watermarks[change.key.cache] == nil && cacheTier(of: caches[change.key.cache]) != nil
+        }
+        if lacksWatermark {
             ensureWatermarks()
             return false
         }
+
         var entries: [TierWrite] = []
         var byteCount = 0
         for clear in batch.clears {
             guard let tier = cacheTier(of: caches[clear.cache]), let datasetID = watermarks[clear.cache]?.datasetID else { continue }
-            entries.append(
-                (key: tier.keyFormat.watermarkKey, value: TierRecord(clear.stamp, .watermark(datasetID: datasetID)).bytes, lifetime: nil)
-            )
+            let record = TierRecord(clear.stamp, .watermark(datasetID: datasetID))
+            entries.append((key: tier.keyFormat.watermarkKey, value: record.bytes, lifetime: nil))
         }
+
         for change in batch.changes {
-            guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache), let watermark = watermarks[change.key.cache] else {
-                continue
-            }
+            guard let cache = caches[change.key.cache], let tier = cacheTier(of: cache) else { continue }
+            guard let watermark = watermarks[change.key.cache] else { continue }
             let entry = entry(change, cache, tier.keyFormat, datasetHash: TierRecord.fingerprint(watermark.datasetID))
             if byteCount + entry.value.count > Self.bytesMax, !entries.isEmpty {
                 guard await write(entries) else { return false }
@@ -172,14 +215,14 @@ extension Tier {
         guard let found = cache.entries.storedValue(change.hashedKey), found.tags.isEmpty else {
             return (key: name, value: TierRecord(change.stamp.predecessor, .removal).bytes, lifetime: Self.tombstoneLifetime)
         }
-        let end = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
+        let expiresAt = found.ttlMilliseconds.map { cluster.milliseconds + $0 }
         let content = TierRecord.Content.value(
             Array(found.bytes.readableBytesView),
-            expiresAt: end,
+            expiresAt: expiresAt,
             typeFingerprint: cache.descriptor.typeFingerprint,
             datasetHash: datasetHash
         )
-        let lifetime = found.ttl.map { min($0, keepFor) } ?? keepFor
+        let lifetime = min(found.ttl ?? keepFor, keepFor)
         return (key: name, value: TierRecord(found.stamp, content).bytes, lifetime: lifetime + Self.expiryGracePeriod)
     }
 
@@ -190,7 +233,7 @@ extension Tier {
             markFailed("the store's write(_:) returned \(results.count) results for \(entries.count) entries")
             return false
         }
-        let refused = zip(entries, results).filter { !$0.1 }.map(\.0)
+        let refused = zip(entries, results).compactMap { entry, isStored in isStored ? nil : entry }
         if refused.isEmpty {
             return true
         }
@@ -203,19 +246,19 @@ extension Tier {
     private func overwriteFutureStamps(_ refused: [TierWrite]) async -> Bool {
         let keys = refused.map(\.key)
         guard let values = await call({ try await $0.read(keys) }), values.count == keys.count else { return false }
-        // The clocks of connected peers differ by much less than this margin.
-        let now = cluster.milliseconds + 500
+
+        let futureStart = cluster.milliseconds + Self.clockMarginMilliseconds
         let entries = zip(refused, values).compactMap { entry, value -> TierWrite? in
-            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > now,
-                var record = TierRecord(entry.value)
-            else { return nil }
+            guard let storedRecord = value.flatMap(TierRecord.init), storedRecord.stamp.milliseconds > futureStart else { return nil }
+            guard var record = TierRecord(entry.value) else { return nil }
             record.stamp = storedRecord.stamp.successor
             return (key: entry.key, value: record.bytes, lifetime: entry.lifetime)
         }
         if entries.isEmpty {
             return true
         }
-        return await call({ try await $0.write(entries) }) != nil
+        let results = await call { try await $0.write(entries) }
+        return results != nil
     }
 
     /// Queues a changed key. The key is not read from the store until the change has been written.

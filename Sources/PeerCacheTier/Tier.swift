@@ -11,6 +11,15 @@ package final class Tier: Plugin {
         var task: UInt64?
     }
 
+    /// The work that a failure ends. It is collected under the lock, and cancelled or resumed after the lock is released.
+    private struct AbortedWork {
+        var calls: [Call] = []
+        var connectingTask: UInt64?
+        var waiters: [Outbox.Waiter] = []
+        /// Whether the failure differs from the previous one, and therefore deserves a warning.
+        var isNewFailure = false
+    }
+
     package struct State: Sendable {
         var link = TierLink()
         var outbox: Outbox
@@ -50,6 +59,8 @@ package final class Tier: Plugin {
     private var connectTimeout: Int64 { max(timeout, 1_000_000_000) }
     /// The lowest throughput to expect from the store. It determines how much extra time an operation gets for large values.
     private static let bytesPerSecondMin: Int64 = 10_000_000
+    /// How long a stopping peer waits for its changes to be written.
+    private static let drainNanoseconds: Int64 = 1_000_000_000
 
     package let cluster: Cluster
     package let caches: CacheRegistry
@@ -75,11 +86,13 @@ package final class Tier: Plugin {
     }
 
     package func handle(_ event: PluginEvent) {
-        if case .tick = event {
+        switch event {
+        case .tick:
             tick()
-        }
-        if case .stopped = event {
+        case .stopped:
             stop()
+        default:
+            break
         }
     }
 
@@ -99,7 +112,8 @@ package final class Tier: Plugin {
         sending byteCount: Int = 0,
         _ body: @escaping @Sendable (any TierBackend) async throws -> Output
     ) async -> Output? {
-        let timeLimit = timeout + Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
+        let transferTime = Int64(byteCount) * 1_000_000_000 / Self.bytesPerSecondMin
+        let timeLimit = timeout + transferTime
         return await withCheckedContinuation { (continuation: CheckedContinuation<Output?, Never>) in
             let waiter = OnceContinuation(continuation)
             let id: UInt64? = state.withLock { state in
@@ -109,12 +123,14 @@ package final class Tier: Plugin {
                 return state.lastCall
             }
             guard let id else {
-                return waiter.resume(nil)
+                waiter.resume(nil)
+                return
             }
+
             let task = tasks.start { [self] in
                 do {
                     let output = try await body(store)
-                    state.withLock { _ = $0.calls.removeValue(forKey: id) }
+                    state.withLock { $0.calls[id] = nil }
                     waiter.resume(output)
                 } catch {
                     // Ignore the error if an earlier failure has already aborted this call.
@@ -122,8 +138,9 @@ package final class Tier: Plugin {
                 }
             }
             guard let task else {
-                state.withLock { _ = $0.calls.removeValue(forKey: id) }
-                return waiter.resume(nil)
+                state.withLock { $0.calls[id] = nil }
+                waiter.resume(nil)
+                return
             }
             state.withLock { $0.calls[id]?.task = task }
         }
@@ -138,7 +155,8 @@ package final class Tier: Plugin {
         }
 
         func resume(_ output: Output?) {
-            waiter.withLock { $0.take() }?.resume(returning: output)
+            let continuation = waiter.withLock { $0.take() }
+            continuation?.resume(returning: output)
         }
     }
 
@@ -165,28 +183,48 @@ package final class Tier: Plugin {
 
     /// Waits for the first attempt to connect. The wait also ends if ``start()`` gives up on that attempt.
     func waitUntilStarted(deadline: Int64 = .max) async {
-        await linkChanges.wait(until: deadline) { !state.withLock { $0.link.isStarting } }
+        await linkChanges.wait(until: deadline) {
+            state.withLock { !$0.link.isStarting }
+        }
     }
 
     /// Enforces timeouts, reconnects to the store if necessary, and starts any pending work. Called every 100 ms.
     package func tick() {
         let now = ClusterClock.monotonicNanoseconds
-        let (hasTimedOut, shouldConnect) = state.withLock { state in
-            let hasTimedOut =
-                state.calls.contains { $0.value.deadline < now } || state.link.connectingSince.map { now - $0 > connectTimeout } == true
-            return (hasTimedOut, !hasTimedOut && !state.isStopped && state.link.beginConnecting(at: now))
-        }
-        if hasTimedOut {
-            return failed("the store did not respond in time")
-        }
-        if shouldConnect {
+        switch state.withLock({ nextStep(&$0, at: now) }) {
+        case .timeOut:
+            failed("the store did not respond in time")
+            return
+        case .connect:
             let task = tasks.start { await self.connect() }
             state.withLock { $0.connecting = task }
+        case .proceed:
+            break
         }
+
         resendAfterTakeover()
         ensureWatermarks()
         resendAll()
         flush()
+    }
+
+    /// What a tick must do about the connection.
+    private enum ConnectionStep {
+        case timeOut
+        case connect
+        case proceed
+    }
+
+    private func nextStep(_ state: inout State, at now: Int64) -> ConnectionStep {
+        if state.calls.values.contains(where: { $0.deadline < now }) {
+            return .timeOut
+        }
+        if let since = state.link.connectingSince, now - since > connectTimeout {
+            return .timeOut
+        }
+        guard !state.isStopped else { return .proceed }
+        let hasBegun = state.link.beginConnecting(at: now)
+        return hasBegun ? .connect : .proceed
     }
 
     private func connect() async {
@@ -223,39 +261,43 @@ package final class Tier: Plugin {
     /// Marks the store as down until it reconnects, aborts the running operations, and releases all waiters.
     /// - Parameter isFirst: Returns whether the failure still needs handling. If many operations fail together, only the first counts.
     private func failed(_ reason: String, if isFirst: (State) -> Bool = { _ in true }) {
-        let (calls, connecting, waiters, isNewFailure): ([Call], UInt64?, [Outbox.Waiter], Bool) = state.withLock { state in
-            guard isFirst(state) else {
-                return ([], nil, [], false)
-            }
-            let isNewFailure = !state.isStopped && (state.link.isUp || state.lastFailureReason != reason)
+        let aborted = state.withLock { state in
+            var aborted = AbortedWork()
+            guard isFirst(state) else { return aborted }
+
+            let isRepeated = !state.link.isUp && state.lastFailureReason == reason
+            aborted.isNewFailure = !state.isStopped && !isRepeated
             state.lastFailureReason = reason
             state.link.failed(at: ClusterClock.monotonicNanoseconds, jitter: PeerRandom.fraction())
-            defer {
-                state.calls = [:]
-                state.connecting = nil
-            }
-            return (Array(state.calls.values), state.connecting, state.outbox.releaseWaiters(), isNewFailure)
+
+            aborted.calls = Array(state.calls.values)
+            state.calls = [:]
+            aborted.connectingTask = state.connecting.take()
+            aborted.waiters = state.outbox.releaseWaiters()
+            return aborted
         }
+
         linkChanges.notify()
-        for call in calls {
+        for call in aborted.calls {
             if let task = call.task {
                 tasks.cancel(task)
             }
             call.fail()
         }
-        if let connecting {
-            tasks.cancel(connecting)
+        if let task = aborted.connectingTask {
+            tasks.cancel(task)
         }
-        for waiter in waiters {
+        for waiter in aborted.waiters {
             waiter()
         }
+
         let message: Logger.Message = "Tier is unavailable; continuing without it and retrying"
-        logger.log(level: isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
+        logger.log(level: aborted.isNewFailure ? .warning : .debug, message, metadata: [LogKey.reason.rawValue: "\(reason)"])
     }
 
     /// Waits up to one second for all changes to be written to the store. Returns early if the store is unreachable.
     package func drain() async {
-        let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
+        let deadline = ClusterClock.monotonicNanoseconds &+ Self.drainNanoseconds
         while state.withLock({ $0.link.isUp && !$0.outbox.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(5))) != nil else { return }
         }

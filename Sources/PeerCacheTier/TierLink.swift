@@ -18,6 +18,10 @@ struct TierLink: Sendable {
     static let maxBackoff: Int64 = 2_000_000_000
     /// The backoff is reset once the store has been up for this long.
     private static let backoffResetDelay: Int64 = 5_000_000_000
+    /// The backoff stops doubling after this many failures, so that the shift cannot overflow.
+    private static let doublingsMax = 10
+    /// How long an outage still counts after it has ended.
+    private static let outageMemory: Int64 = 60_000_000_000
 
     var isUp: Bool {
         if case .up = phase {
@@ -59,21 +63,28 @@ struct TierLink: Sendable {
     /// - Parameter jitter: A random number in `0..<1`, so that the peers do not all reconnect at the same moment.
     mutating func failed(at now: Int64, jitter: Double) {
         if case .up(let since) = phase {
-            lastOutage = (outage(at: now) ?? now, nil)
+            lastOutage = (began: outage(at: now) ?? now, ended: nil)
             if now - since >= Self.backoffResetDelay {
                 failures = 0
             }
         }
-        let backoff = min(Self.maxBackoff, Self.minBackoff << Int64(min(failures, 10)))
+
+        let doublings = Int64(min(failures, Self.doublingsMax))
+        let backoff = min(Self.maxBackoff, Self.minBackoff << doublings)
+        let fixedDelay = backoff / 2
+        let randomDelay = Int64(Double(backoff / 2) * jitter)
         failures += 1
         isStarting = false
-        phase = .down(retryAt: now + backoff / 2 + Int64(Double(backoff / 2) * jitter))
+        phase = .down(retryAt: now + fixedDelay + randomDelay)
     }
 
     /// Returns when the last outage began, or `nil` if there was none recently. An outage still counts for a minute after it ends, because
     /// other peers may not have sent all of their queued changes yet.
     func outage(at now: Int64) -> Int64? {
-        guard let outage = lastOutage, outage.ended.map({ now - $0 < 60_000_000_000 }) ?? true else { return nil }
-        return outage.began
+        guard let lastOutage else { return nil }
+        if let ended = lastOutage.ended, now - ended >= Self.outageMemory {
+            return nil
+        }
+        return lastOutage.began
     }
 }

@@ -23,65 +23,88 @@ package struct TierRecord: Sendable, Hashable {
         self.content = content
     }
 
+    /// The positions of the fields that follow the version byte.
+    private enum Layout {
+        static let clock = 1..<9
+        static let origin = 9..<13
+        static let expiry = 13..<21
+        static let kind = 21
+        static let typeFingerprint = 22..<26
+        static let datasetHash = 26..<34
+
+        static let tombstoneBytes = origin.upperBound
+        static let headerBytes = datasetHash.upperBound
+    }
+
+    private enum Kind: UInt8 {
+        case value = 0
+        case watermark = 1
+    }
+
     private static let version: UInt8 = 1
-    private static let stampBytes = 13
-    private static let headerBytes = 34
+    /// The stored expiry of a value that does not expire.
+    private static let noExpiry: UInt64 = 0
+    /// A decoded expiry is clamped to this value, so that adding two times cannot overflow. Any valid time fits into 48 bits.
+    private static let expiryMax: UInt64 = 1 << 48
+
     /// The number of bytes that a record adds to its value.
-    package static var overhead: Int { headerBytes }
-    private static let watermarkFlag: UInt8 = 1
+    package static var overhead: Int { Layout.headerBytes }
 
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
-        func head(_ count: Int, end: UInt64, flags: UInt8, types: UInt32, state: UInt64) {
-            bytes.reserveCapacity(Self.headerBytes + count)
-            start()
-            Self.append(end, to: &bytes)
-            bytes.append(flags)
-            Self.append(types, to: &bytes)
-            Self.append(state, to: &bytes)
-        }
-        func start() {
-            bytes.append(Self.version)
-            Self.append(stamp.clock, to: &bytes)
-            Self.append(stamp.origin, to: &bytes)
-        }
         switch content {
         case .removal:
-            start()
-        case .value(let value, let end, let types, let state):
-            head(value.count, end: end ?? 0, flags: 0, types: types, state: state)
+            appendVersionAndStamp(to: &bytes)
+        case .value(let value, let expiresAt, let typeFingerprint, let datasetHash):
+            bytes.reserveCapacity(Layout.headerBytes + value.count)
+            appendHeader(.value, expiresAt: expiresAt, typeFingerprint: typeFingerprint, datasetHash: datasetHash, to: &bytes)
             bytes += value
-        case .watermark(let state):
-            head(state.utf8.count, end: 0, flags: Self.watermarkFlag, types: 0, state: 0)
-            bytes += state.utf8
+        case .watermark(let datasetID):
+            bytes.reserveCapacity(Layout.headerBytes + datasetID.utf8.count)
+            appendHeader(.watermark, expiresAt: nil, typeFingerprint: 0, datasetHash: 0, to: &bytes)
+            bytes += datasetID.utf8
         }
         return bytes
     }
 
+    private func appendVersionAndStamp(to bytes: inout [UInt8]) {
+        bytes.append(Self.version)
+        Self.append(stamp.clock, to: &bytes)
+        Self.append(stamp.origin, to: &bytes)
+    }
+
+    private func appendHeader(_ kind: Kind, expiresAt: UInt64?, typeFingerprint: UInt32, datasetHash: UInt64, to bytes: inout [UInt8]) {
+        appendVersionAndStamp(to: &bytes)
+        Self.append(expiresAt ?? Self.noExpiry, to: &bytes)
+        bytes.append(kind.rawValue)
+        Self.append(typeFingerprint, to: &bytes)
+        Self.append(datasetHash, to: &bytes)
+    }
+
     /// Decodes a record. Returns `nil` if the bytes were written by an incompatible version of the library or by another program.
     package init?(_ bytes: [UInt8]) {
-        guard bytes.count >= Self.stampBytes, bytes[0] == Self.version else { return nil }
-        stamp = Stamp(clock: Self.number(bytes[1..<9]), origin: UInt32(truncatingIfNeeded: Self.number(bytes[9..<13])))
-        guard bytes.count > Self.stampBytes else {
+        guard bytes.count >= Layout.tombstoneBytes, bytes[0] == Self.version else { return nil }
+        let clock = Self.number(bytes[Layout.clock])
+        let origin = UInt32(truncatingIfNeeded: Self.number(bytes[Layout.origin]))
+        stamp = Stamp(clock: clock, origin: origin)
+        if bytes.count == Layout.tombstoneBytes {
             content = .removal
             return
         }
-        guard bytes.count >= Self.headerBytes else { return nil }
-        // Clamp the expiry to 48 bits, so that adding two times cannot overflow. Any valid time fits into 48 bits.
-        let end = min(Self.number(bytes[13..<21]), 1 << 48)
-        let rest = bytes[Self.headerBytes...]
-        switch bytes[21] {
-        case 0:
+
+        guard bytes.count >= Layout.headerBytes, let kind = Kind(rawValue: bytes[Layout.kind]) else { return nil }
+        let payload = bytes[Layout.headerBytes...]
+        switch kind {
+        case .value:
+            let expiry = min(Self.number(bytes[Layout.expiry]), Self.expiryMax)
             content = .value(
-                Array(rest),
-                expiresAt: end == 0 ? nil : end,
-                typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[22..<26])),
-                datasetHash: Self.number(bytes[26..<34])
+                Array(payload),
+                expiresAt: expiry == Self.noExpiry ? nil : expiry,
+                typeFingerprint: UInt32(truncatingIfNeeded: Self.number(bytes[Layout.typeFingerprint])),
+                datasetHash: Self.number(bytes[Layout.datasetHash])
             )
-        case Self.watermarkFlag:
-            content = .watermark(datasetID: String(decoding: rest, as: UTF8.self))
-        default:
-            return nil
+        case .watermark:
+            content = .watermark(datasetID: String(decoding: payload, as: UTF8.self))
         }
     }
 
@@ -95,7 +118,7 @@ package struct TierRecord: Sendable, Hashable {
     }
 
     private static func number(_ bytes: ArraySlice<UInt8>) -> UInt64 {
-        bytes.reduce(0) { $0 << 8 | UInt64($1) }
+        bytes.reduce(0) { number, byte in (number << 8) | UInt64(byte) }
     }
 }
 
