@@ -18,47 +18,16 @@ package final class RegionLink: Sendable {
         var dirtyBuckets = DirtyBuckets()
         var batchesInFlight = 0
         var keysInFlight = 0
-        /// Whether the region is down, meaning that it has not responded recently. If so, only one batch is sent at a time.
-        var isDown = true
-        var nextTryAt: Int64 = 0
+        var health = RegionHealth()
         var isProbing = false
-        /// The time of the last response in milliseconds since 1970, or 0 if there has been none.
-        var respondedAt: Int64 = 0
-        /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
-        var failingSince: Int64 = 0
-        var isReported = false
-        /// The duration and end time of the most recent outage, in milliseconds. Only outages of several seconds count.
-        var lastOutage: (length: Int64, ended: Int64) = (0, 0)
 
-        /// Records the outcome of a request. One failure does not mark the region as down, because the cause may be a single dead owner.
-        /// - Returns: Whether the region's reachability has changed and should be logged.
-        mutating func recordOutcome(_ didRespond: Bool, at now: Int64) -> Bool {
-            let wasDown = isDown
-            if didRespond {
-                if respondedAt > 0, now - respondedAt > RegionLink.outageThreshold {
-                    lastOutage = (now - respondedAt, now)
-                }
-                isDown = false
-                respondedAt = now
-            } else if now - respondedAt >= RegionLink.outageThreshold {
-                isDown = true
-                nextTryAt = now + RegionLink.retryDelay
+        /// Whether the limits allow another batch. While the region is down, only one batch is sent at a time.
+        func maySend(at now: Int64) -> Bool {
+            guard keysInFlight < RegionLink.maxKeysInFlight else { return false }
+            if health.isDown {
+                return batchesInFlight < 1 && now >= health.nextTryAt
             }
-            if !didRespond, respondedAt == 0 {
-                if failingSince == 0 {
-                    failingSince = now
-                }
-                guard !isReported, now - failingSince >= RegionLink.warningDelay else { return false }
-                isReported = true
-                return true
-            }
-            return isDown != wasDown
-        }
-
-        /// Returns how far the other region's databases may lag. After an outage, they may need as long to catch up as the outage lasted.
-        func backlog(at now: Int64) -> Int64 {
-            let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
-            return now < lastOutage.ended + length ? length : 0
+            return batchesInFlight < RegionLink.maxBatchesInFlight
         }
     }
 
@@ -73,11 +42,8 @@ package final class RegionLink: Sendable {
     /// The maximum number of batches in flight, and of keys in those batches.
     private static let maxBatchesInFlight = 1024
     private static let maxKeysInFlight = 4096
-    private static let retryDelay: Int64 = 250
     /// The region is probed if it has not responded to any request for this many milliseconds.
     private static let probeInterval: Int64 = 1_000
-    private static let outageThreshold: Int64 = 3_000
-    private static let warningDelay: Int64 = 10_000
     /// If delivering an invalidation takes longer than this many milliseconds, it is repeated later. The databases may be lagging too.
     private static let lateThreshold: Int64 = 2_000
 
@@ -142,12 +108,14 @@ package final class RegionLink: Sendable {
     package var status: Status {
         let now = now
         return state.withLock { state in
-            let oldest = [state.outbox.oldest.map { Int64(clamping: $0.milliseconds) }, state.dirtyBuckets.oldest].compactMap(\.self).min()
-            return Status(name: name, isReachable: !state.isDown, lag: oldest.map { max(0, now - $0) } ?? 0, waiting: state.outbox.count)
+            let oldestChange = state.outbox.oldest.map { Int64(clamping: $0.milliseconds) }
+            let oldest = [oldestChange, state.dirtyBuckets.oldest].compactMap(\.self).min()
+            let lag = max(0, now - (oldest ?? now))
+            return Status(name: name, isReachable: !state.health.isDown, lag: lag, waiting: state.outbox.count)
         }
     }
 
-    package var isReachable: Bool { state.withLock { !$0.isDown } }
+    package var isReachable: Bool { state.withLock { !$0.health.isDown } }
 
     // MARK: Queuing
 
@@ -171,13 +139,16 @@ package final class RegionLink: Sendable {
 
     /// Sends a tag removal to the region. If that is not possible immediately, a clear of the whole cache is queued instead.
     package func removed(_ tags: [HashedTag], from cache: CacheDescriptor, upTo stamp: Stamp) {
-        let observer = state.withLock { $0.isDown ? nil : $0.remote }
-        let started = observer.flatMap { observer in
-            tasks.withLock(\.self).start {
-                let region = observer.cluster
-                if (try? await BulkRemover.removeTags(tags, from: cache, inRegion: region, until: region.removalDeadline)) != nil {
-                    return
-                }
+        let remote = state.withLock { $0.health.isDown ? nil : $0.remote }
+        guard let region = remote?.cluster else {
+            cleared(cache.index, upTo: stamp)
+            return
+        }
+
+        let started = tasks.withLock(\.self).start {
+            do {
+                _ = try await BulkRemover.removeTags(tags, from: cache, inRegion: region, until: region.removalDeadline)
+            } catch {
                 self.cleared(cache.index, upTo: stamp)
             }
         }
@@ -207,18 +178,22 @@ package final class RegionLink: Sendable {
         advance()
         let now = now
         let observer = state.withLock { state -> RemoteRegion? in
-            guard let observer = state.remote, !state.isProbing, now - state.respondedAt >= Self.probeInterval else { return nil }
+            guard let observer = state.remote, !state.isProbing else { return nil }
+            guard now - state.health.respondedAt >= Self.probeInterval else { return nil }
             state.isProbing = true
             return observer
         }
         guard let observer else { return }
+
         let started = tasks.withLock(\.self).start {
             let didRespond = await observer.probe()
             let didChange = self.state.withLock { state in
                 state.isProbing = false
-                return state.recordOutcome(didRespond, at: self.now)
+                return state.health.recordOutcome(didRespond: didRespond, at: self.now)
             }
-            self.log(didRespond, didChange)
+            if didChange {
+                self.logReachability(didRespond)
+            }
             if didRespond {
                 self.advance()
             }
@@ -232,13 +207,12 @@ package final class RegionLink: Sendable {
         case changes(Outbox.Batch)
         case buckets(BucketSet)
 
-        var keyCount: Int {
-            if case .changes(let batch) = self {
-                batch.changes.count
-            } else {
-                0
-            }
+        var batch: Outbox.Batch? {
+            guard case .changes(let batch) = self else { return nil }
+            return batch
         }
+
+        var keyCount: Int { batch?.changes.count ?? 0 }
     }
 
     /// Starts sending as many batches as the limits allow.
@@ -246,16 +220,15 @@ package final class RegionLink: Sendable {
         while let (delivery, observer) = take(at: self.now) {
             let started = tasks.withLock(\.self).start { await self.send(delivery, observer) }
             if started == nil {
-                return ended(delivery, unacknowledged: delivery)
+                ended(delivery, unacknowledged: delivery)
+                return
             }
         }
     }
 
     private func take(at now: Int64) -> (Delivery, RemoteRegion)? {
         state.withLock { state in
-            guard let observer = state.remote, state.batchesInFlight < (state.isDown ? 1 : Self.maxBatchesInFlight),
-                state.keysInFlight < Self.maxKeysInFlight, !state.isDown || now >= state.nextTryAt
-            else { return nil }
+            guard let observer = state.remote, state.maySend(at: now) else { return nil }
             if let buckets = state.dirtyBuckets.take(at: now) {
                 state.batchesInFlight += 1
                 return (.buckets(buckets), observer)
@@ -274,7 +247,8 @@ package final class RegionLink: Sendable {
         var undelivered: Delivery?
         switch delivery {
         case .buckets(let buckets):
-            if await !observer.invalidate(buckets) {
+            let isAcknowledged = await observer.invalidate(buckets)
+            if !isAcknowledged {
                 undelivered = delivery
             }
         case .changes(let batch):
@@ -295,7 +269,10 @@ package final class RegionLink: Sendable {
         return await withTaskGroup(of: Outbox.Batch.self) { group in
             for clear in batch.clears {
                 guard let cache = caches[clear.cache] else { continue }
-                group.addTask { await observer.clear(cache) ? .init() : .init(clears: [clear]) }
+                group.addTask {
+                    let isCleared = await observer.clear(cache)
+                    return Outbox.Batch(clears: isCleared ? [] : [clear])
+                }
             }
             for change in batch.changes {
                 guard let cache = caches[change.key.cache] else { continue }
@@ -328,9 +305,14 @@ package final class RegionLink: Sendable {
         var response = response
         var latestResponse = response
         for _ in 0..<Self.maxValueAttempts {
-            if latestResponse.needsDelay, (try? await ClusterClock.sleep(for: .seconds(1))) == nil {
-                return
+            if latestResponse.needsDelay {
+                do {
+                    try await ClusterClock.sleep(for: .seconds(1))
+                } catch {
+                    return
+                }
             }
+
             let value = self.value(writtenBy: change, in: cache)
             switch response.next(hasValue: value != nil) {
             case .sendValue(let seen):
@@ -357,24 +339,21 @@ package final class RegionLink: Sendable {
         let didChange = state.withLock { state in
             state.batchesInFlight -= 1
             state.keysInFlight -= delivery.keyCount
-            let didChange = state.recordOutcome(didRespond, at: now)
-            let backlog = state.backlog(at: now)
+            let didChange = state.health.recordOutcome(didRespond: didRespond, at: now)
+            let backlog = state.health.backlog(at: now)
+
             switch delivery {
             case .changes(let batch):
-                if case .changes(let rest)? = undelivered {
+                if let rest = undelivered?.batch {
                     state.outbox.requeue(rest)
                 }
-                let delivered = batch.without(
-                    undelivered.flatMap {
-                        if case .changes(let rest) = $0 {
-                            rest
-                        } else {
-                            nil
-                        }
-                    }
-                )
+                let delivered = batch.without(undelivered?.batch)
                 _ = state.outbox.acknowledge(delivered)
-                let delay = max(backlog, delivered.oldest.map { now - Int64(clamping: $0.milliseconds) } ?? 0)
+
+                var delay = backlog
+                if let oldest = delivered.oldest {
+                    delay = max(backlog, now - Int64(clamping: oldest.milliseconds))
+                }
                 // Database replication may be delayed too, so the other region could reload old data. Invalidate again later.
                 if delay > Self.lateThreshold {
                     state.dirtyBuckets.scheduleRepeat(delivered.buckets, delay: delay, lag: lag, at: now)
@@ -388,24 +367,85 @@ package final class RegionLink: Sendable {
             }
             return didChange
         }
-        log(didRespond, didChange)
+        if didChange {
+            logReachability(didRespond)
+        }
     }
 
-    private func log(_ isReachable: Bool, _ didChange: Bool) {
-        if !didChange || cluster.tasks.isStopped {
-            return
+    private func logReachability(_ isReachable: Bool) {
+        guard !cluster.tasks.isStopped else { return }
+        if isReachable {
+            logger.info("Remote region is reachable; sending invalidations")
+        } else {
+            logger.warning("Remote region is unreachable; queuing invalidations")
         }
-        logger.log(
-            level: isReachable ? .info : .warning,
-            isReachable ? "Remote region is reachable; sending invalidations" : "Remote region is unreachable; queuing invalidations"
-        )
     }
 
     /// Returns the value that `change` wrote, or `nil` if it does not fit in one frame or if the key's owner or value has changed.
     private func value(writtenBy change: Outbox.Change, in cache: UntypedCache) -> Content? {
-        guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey), found.stamp <= change.stamp,
-            found.bytes.readableBytes <= WireLimits.chunkBytes
-        else { return nil }
+        guard cluster.routing.isOwned(change.hash), let found = cache.entries.storedValue(change.hashedKey) else { return nil }
+        guard found.stamp <= change.stamp, found.bytes.readableBytes <= WireLimits.chunkBytes else { return nil }
         return .value(found.bytes, ttl: found.ttl, isFill: false, tags: found.tags)
+    }
+}
+
+/// Tracks whether another region is reachable, from the outcomes of a ``RegionLink``'s requests. All times are in milliseconds.
+struct RegionHealth {
+    private static let retryDelay: Int64 = 250
+    /// A failed request marks the region as down if the region has not responded for this long.
+    private static let outageThreshold: Int64 = 3_000
+    /// A region that has never responded is reported after its requests have failed for this long.
+    private static let warningDelay: Int64 = 10_000
+
+    /// Whether the region is down, meaning that it has not responded recently.
+    private(set) var isDown = true
+    /// The time before which no batch is sent while the region is down.
+    private(set) var nextTryAt: Int64 = 0
+    /// The time of the last response since 1970, or 0 if there has been none.
+    private(set) var respondedAt: Int64 = 0
+    /// When the first request failed, and whether a warning has been logged. These are used only while the region has never responded.
+    private var failingSince: Int64 = 0
+    private var isReported = false
+    /// The duration and end time of the most recent outage. Only outages of several seconds count.
+    private var lastOutage: (length: Int64, ended: Int64) = (0, 0)
+
+    /// Records the outcome of a request. One failure does not mark the region as down, because the cause may be a single dead owner.
+    /// - Returns: Whether the region's reachability has changed and should be logged.
+    mutating func recordOutcome(didRespond: Bool, at now: Int64) -> Bool {
+        let wasDown = isDown
+        let silence = now - respondedAt
+        if didRespond {
+            if respondedAt > 0, silence > Self.outageThreshold {
+                lastOutage = (length: silence, ended: now)
+            }
+            isDown = false
+            respondedAt = now
+            return wasDown
+        }
+
+        if silence >= Self.outageThreshold {
+            isDown = true
+            nextTryAt = now + Self.retryDelay
+        }
+        if respondedAt == 0 {
+            return recordFailureBeforeFirstResponse(at: now)
+        }
+        return isDown != wasDown
+    }
+
+    /// Returns true once, when the requests have failed for long enough to log a warning.
+    private mutating func recordFailureBeforeFirstResponse(at now: Int64) -> Bool {
+        if failingSince == 0 {
+            failingSince = now
+        }
+        guard !isReported, now - failingSince >= Self.warningDelay else { return false }
+        isReported = true
+        return true
+    }
+
+    /// Returns how far the other region's databases may lag. After an outage, they may need as long to catch up as the outage lasted.
+    func backlog(at now: Int64) -> Int64 {
+        let length = min(lastOutage.length, DirtyBuckets.maxRepeatDelay)
+        return now < lastOutage.ended + length ? length : 0
     }
 }

@@ -51,25 +51,32 @@ package struct RegionServer: Plugin {
         let key = request.key
         let reply = request.reply
         guard crossesRegions(cache.descriptor) else {
-            return reply.send(.ok)
+            reply.send(.ok)
+            return
         }
         guard cache.owner.replicator.admitRequest(for: key.hash, cluster.routing) else {
-            return reply.send(cluster.notOwner)
+            reply.send(cluster.notOwner)
+            return
         }
+
         let content = Content(request.message.content)
         let wasWritten = mayHaveWritten(key, of: cache)
         if seen == .zero {
             if valueDigest != 0, cache.entries.storedValue(key).map(digest) == valueDigest {
-                return respond(reply, cache, key, at: cache.entries.knownStamp(key), wasWritten)
+                respond(reply, cache, key, at: cache.entries.knownStamp(key), wasWritten: wasWritten)
+                return
             }
         } else {
             guard cache.entries.knownStamp(key) == seen else {
-                return reply.reject(.conflict)
+                reply.reject(.conflict)
+                return
             }
             if content.isRemoval || wasWritten {
-                return respond(reply, cache, key, at: seen, wasWritten)
+                respond(reply, cache, key, at: seen, wasWritten: wasWritten)
+                return
             }
         }
+
         callers.start(reply) {
             var write = KeyOwner.Write(content: .tombstone())
             write.staysInRegion = true
@@ -77,18 +84,23 @@ package struct RegionServer: Plugin {
                 write.content = content
                 write.versionedValue = VersionedValue(found: nil, latestKnownStamp: seen)
             }
-            defer { cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash])) }
-            guard let stored = try? await cache.owner.write(write, to: key) else {
-                return reply.send(.timedOut())
-            }
-            switch stored.status {
-            case .notOwner:
-                reply.send(cluster.notOwner)
-            case .conflict:
-                reply.reject(.conflict)
-            default:
-                self.respond(reply, cache, key, at: stored.stamp, wasWritten)
-            }
+            await apply(write, to: key, of: cache, reply: reply, wasWritten: wasWritten)
+            cache.derivedValues.startRemovingDerivedValues(of: .keys([key.hash]))
+        }
+    }
+
+    private func apply(_ write: KeyOwner.Write, to key: HashedKey, of cache: UntypedCache, reply: Reply, wasWritten: Bool) async {
+        guard let stored = try? await cache.owner.write(write, to: key) else {
+            reply.send(.timedOut())
+            return
+        }
+        switch stored.status {
+        case .notOwner:
+            reply.send(cluster.notOwner)
+        case .conflict:
+            reply.reject(.conflict)
+        default:
+            respond(reply, cache, key, at: stored.stamp, wasWritten: wasWritten)
         }
     }
 
@@ -97,9 +109,10 @@ package struct RegionServer: Plugin {
     }
 
     /// - Parameter wasWritten: Whether this region may have had an unsent write of the key when the request arrived.
-    private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, _ wasWritten: Bool) {
+    private func respond(_ reply: Reply, _ cache: UntypedCache, _ key: HashedKey, at stamp: Stamp, wasWritten: Bool) {
         guard cache.descriptor.options.sendsValuesToRegions else {
-            return reply.send(.ok)
+            reply.send(.ok)
+            return
         }
         reply.send(.invalidated(known: stamp, mayConflict: wasWritten || mayHaveWritten(key, of: cache)))
     }
@@ -107,12 +120,15 @@ package struct RegionServer: Plugin {
     private func invalidateBuckets(_ request: IncomingMessage, under placement: UInt64) {
         let reply = request.reply
         guard let buckets = BucketSet(request.body) else {
-            return reply.reject(.malformed)
+            reply.reject(.malformed)
+            return
         }
         let current = cluster.routing.digest
         guard placement == current else {
-            return reply.send(.notOwner(placement: current))
+            reply.send(.notOwner(placement: current))
+            return
         }
+
         callers.start(reply) {
             await drop(buckets)
             // Check the placement again. If it has changed, a new member may have fetched these buckets before they were dropped.
@@ -129,10 +145,12 @@ package struct RegionServer: Plugin {
     private func acceptDirtyBuckets(_ request: IncomingMessage) {
         let reply = request.reply
         guard let buckets = BucketSet(request.body) else {
-            return reply.reject(.malformed)
+            reply.reject(.malformed)
+            return
         }
         let name = String(decoding: request.cache, as: UTF8.self)
-        regions?.links.first { $0.name == name }?.markDirty(buckets)
+        let link = regions?.links.first { $0.name == name }
+        link?.markDirty(buckets)
         reply.send(.ok)
     }
 
@@ -142,7 +160,10 @@ package struct RegionServer: Plugin {
         let now = cluster.clock.tick()
         let caches = caches.byIndex
         for bucket in buckets.buckets {
-            store.dropStaleEntries(bucket, now: now) { caches[$0].map { crossesRegions($0.descriptor) } == true ? stamp : .zero }
+            store.dropStaleEntries(bucket, now: now) { index in
+                guard let cache = caches[index], crossesRegions(cache.descriptor) else { return .zero }
+                return stamp
+            }
         }
         coherence.near.removeAll()
         coherence.invalidateAll()

@@ -7,6 +7,8 @@ package import PeerCacheEngine
 /// The plug-in that sends invalidations to other regions (`regions.md`). Normally, a key's owner sends the invalidation for each write. The
 /// plug-in also tracks the writes that this peer receives as a replica. If their owner dies, this peer sends the invalidations instead.
 package final class Regions: Plugin, WriteObserver {
+    private static let drainNanoseconds: Int64 = 1_000_000_000
+
     package let links: [RegionLink]
     private let recent = Lock(RecentReplicatedWrites())
 
@@ -18,11 +20,13 @@ package final class Regions: Plugin, WriteObserver {
     }
 
     package func handle(_ event: PluginEvent) {
-        if case .tick = event {
+        switch event {
+        case .tick:
             tick()
-        }
-        if case .didChangePlacement(let routing, let before, let moved) = event {
+        case .didChangePlacement(let routing, let before, let moved):
             ownersChanged(moved, before, routing)
+        default:
+            break
         }
     }
 
@@ -48,13 +52,17 @@ package final class Regions: Plugin, WriteObserver {
     /// Returns whether the key may have a local write that another region has not acknowledged yet.
     func hasUnsentWrite(of cache: CacheDescriptor, _ key: HashedKey) -> Bool {
         let ownedKey = OwnedKey(key, of: cache)
-        return recent.withLock { $0.hasMoved(key.slot) } || links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
+        if recent.withLock({ $0.hasMoved(key.slot) }) {
+            return true
+        }
+        return links.contains { $0.hasUnsentWrite(of: ownedKey, hash: key.hash) }
     }
 
     /// Returns whether to send a write to other regions. A value computed by `update` is sent only with `acrossRegions: .values`.
     package func observes(_ write: KeyOwner.Write, in cache: CacheDescriptor) -> Bool {
-        crossesRegions(cache) && !write.staysInRegion
-            && (write.versionedValue?.isOverwrite ?? true || write.content.isRemoval || cache.options.sendsValuesToRegions)
+        guard crossesRegions(cache), !write.staysInRegion else { return false }
+        let isOverwrite = write.versionedValue?.isOverwrite ?? true
+        return isOverwrite || write.content.isRemoval || cache.options.sendsValuesToRegions
     }
 
     package func willStore(_ key: OwnedKey, hash: UInt64, _ stamp: Stamp) {
@@ -74,8 +82,12 @@ package final class Regions: Plugin, WriteObserver {
     }
 
     package func removed(tags: [HashedTag]?, from cache: CacheDescriptor, upTo stamp: Stamp, isRelayed: Bool) {
+        guard crossesRegions(cache) else { return }
         // An observer sends its removals to every member. To avoid duplicates, only the owner of the first slot forwards them.
-        guard crossesRegions(cache), !isRelayed || cluster.routing.isOwned(0) else { return }
+        if isRelayed, !cluster.routing.isOwned(0) {
+            return
+        }
+
         for link in links {
             if let tags {
                 link.removed(tags, from: cache, upTo: stamp)
@@ -114,10 +126,11 @@ package final class Regions: Plugin, WriteObserver {
 
     /// Waits up to one second for pending invalidations to be acknowledged, and then hands off the rest to the other members.
     package func drain() async {
-        let deadline = ClusterClock.monotonicNanoseconds &+ 1_000_000_000
+        let deadline = ClusterClock.monotonicNanoseconds &+ Self.drainNanoseconds
         while links.contains(where: { $0.isReachable && !$0.unacknowledged.isEmpty }), ClusterClock.monotonicNanoseconds < deadline {
             guard (try? await ClusterClock.sleep(for: .milliseconds(20))) != nil else { return }
         }
+
         let replicatedBuckets = recent.withLock { $0.buckets }
         for link in links {
             var pending = link.unacknowledged
@@ -132,6 +145,7 @@ package final class Regions: Plugin, WriteObserver {
     }
 }
 
+/// Returns whether a cache's changes are sent to other regions, and whether it accepts theirs.
 package func crossesRegions(_ cache: CacheDescriptor) -> Bool {
     cache.options.sendsRemovalsToRegions && !cache.isStrict && cache.failure == nil
 }

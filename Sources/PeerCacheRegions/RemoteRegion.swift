@@ -14,6 +14,11 @@ func digest(of found: FoundValue) -> UInt64 {
 /// Sends requests to another region through an observer of its cluster. The methods take this region's caches and hashed keys, because a
 /// key has the same hash in every region.
 struct RemoteRegion: Sendable {
+    private static let probedMembersMax = 3
+    private static let roundsMax = 5
+    /// How long to wait for a new placement before the next round.
+    private static let roundDelayNanoseconds: Int64 = 100_000_000
+
     let cluster: Cluster
 
     /// Asks the key's owner in the other region to drop its value, unless that value is identical to this region's.
@@ -28,9 +33,9 @@ struct RemoteRegion: Sendable {
     ) async -> RegionResponse {
         // Use the current value's digest, because only the last of several writes matters.
         let valueDigest = cache.entries.storedValue(key).map(digest) ?? 0
-        let client = KeyRouter(cluster: cluster)
+        let router = KeyRouter(cluster: cluster)
         let message = cache.descriptor.message(.invalidateFromRegion(digest: valueDigest, expected: seen), key: key.bytes, content: content)
-        let result = try? await client.run(.write, key.hash) { step, routing, _ -> KeyRouter.Attempt<RegionResponse> in
+        let result = try? await router.run(.write, key.hash) { step, routing, _ -> KeyRouter.Attempt<RegionResponse> in
             guard case .send(let owner) = step else {
                 return .done(RegionResponse.none)
             }
@@ -38,7 +43,7 @@ struct RemoteRegion: Sendable {
             case .invalidated(let known, let mayConflict):
                 return .done(mayConflict ? .possibleConflict(known) : .done(known))
             case .notOwner(let placement):
-                return .failed(client.refused(under: placement, by: owner, routing))
+                return .failed(router.refused(under: placement, by: owner, routing))
             case .rejected(.conflict):
                 return .done(.stampChanged)
             // The change is sent again later.
@@ -54,35 +59,42 @@ struct RemoteRegion: Sendable {
 
     /// Asks all members to drop their entries in the buckets, and returns whether all acknowledged it.
     func invalidate(_ buckets: BucketSet) async -> Bool {
-        await untilMembersAgree { await cluster.broadcast(Message(.invalidateBuckets(placement: $0), body: buckets.bytes)) }
+        await untilMembersAgree { placement in
+            await cluster.broadcast(Message(.invalidateBuckets(placement: placement), body: buckets.bytes))
+        }
     }
 
     /// Clears a cache in the other region, and returns whether all members acknowledged it.
     func clear(_ cache: UntypedCache) async -> Bool {
         let hasAllClocks = await cluster.broadcast(cache.descriptor.message(.readClock))
-        for _ in 0..<(hasAllClocks ? 1 : 2) {
-            // If a member's clock could not be read, that member may have writes newer than the first stamp. A second round removes them.
+        // If a member's clock could not be read, that member may have writes newer than the first stamp. A second round removes them.
+        let roundCount = hasAllClocks ? 1 : 2
+        for _ in 0..<roundCount {
             let stamp = cluster.makeStamp(above: .zero)
-            let isDone = await untilMembersAgree {
-                await cluster.broadcast(cache.descriptor.message(.clear(upTo: stamp, RemovalScope(placement: $0, isFromRegion: true))))
+            let isDone = await untilMembersAgree { placement in
+                let scope = RemovalScope(placement: placement, isFromRegion: true)
+                return await cluster.broadcast(cache.descriptor.message(.clear(upTo: stamp, scope)))
             }
             guard isDone else { return false }
         }
         return true
     }
 
+    /// Returns whether any of a few random members responds.
     func probe() async -> Bool {
-        let members = PeerRandom.shuffled(cluster.routing.reachableMembers).prefix(3)
+        let members = PeerRandom.shuffled(cluster.routing.reachableMembers).prefix(Self.probedMembersMax)
         return await withTaskGroup(of: Bool.self) { group in
             for member in members {
-                group.addTask { await cluster.call(member, Message(.readClock), timeout: cluster.defaultTimeout).status != nil }
+                group.addTask {
+                    let response = await cluster.call(member, Message(.readClock), timeout: cluster.defaultTimeout)
+                    return response.status != nil
+                }
             }
-            defer { group.cancelAll() }
-            return await group.contains { $0 }
+            let didRespond = await group.contains(true)
+            group.cancelAll()
+            return didRespond
         }
     }
-
-    private static let roundsMax = 5
 
     /// Calls `send` with the current placement digest, up to `roundsMax` times. It retries if `send` fails or the placement changes.
     private func untilMembersAgree(_ send: (UInt64) async -> Bool) async -> Bool {
@@ -91,10 +103,12 @@ struct RemoteRegion: Sendable {
             if routing.placement.isEmpty {
                 return false
             }
-            if await send(routing.digest), cluster.routing.digest == routing.digest {
+            let isAcknowledged = await send(routing.digest)
+            if isAcknowledged, cluster.routing.digest == routing.digest {
                 return true
             }
-            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: ClusterClock.monotonicNanoseconds &+ 100_000_000)
+            let deadline = ClusterClock.monotonicNanoseconds &+ Self.roundDelayNanoseconds
+            _ = await cluster.table.waitForChange(of: routing.digest, deadlineNanoseconds: deadline)
         }
         return false
     }
