@@ -2,13 +2,18 @@ public import PeerCache
 
 /// The error that `checkCachedValues()` throws if cached values differ from the data source.
 public struct StaleValuesError: Error, Sendable, CustomStringConvertible {
+    private static let listedCountMax = 20
+
     /// The cache and the key of each stale value, such as `products: 7`. Secret keys are hidden.
     public let values: [String]
 
     /// A message that lists the first 20 stale values.
     public var description: String {
-        "Cached values differ from the data source (\(values.prefix(20).joined(separator: ", "))"
-            + "\(values.count > 20 ? " and \(values.count - 20) more" : "")). Invalidate these keys wherever their data changes."
+        var list = values.prefix(Self.listedCountMax).joined(separator: ", ")
+        if values.count > Self.listedCountMax {
+            list += " and \(values.count - Self.listedCountMax) more"
+        }
+        return "Cached values differ from the data source (\(list)). Invalidate these keys wherever their data changes."
     }
 }
 

@@ -129,13 +129,14 @@ public final class TestCluster: Sendable {
         return added
     }
 
-    private func makeMember() throws -> TestMember {
+    private func makeConfiguration() -> CachePeerConfiguration {
         var configuration = CachePeerConfiguration(cluster: "test")
         configuration.memory = .megabytes(16)
         configuration.failureDetection = .fast
         configuration.isolationTimeout = .zero
         configuration.leaveGrace = .milliseconds(20)
         configuration.logger.logLevel = .error
+
         let number = state.withLock { state in
             state.startedCount += 1
             return state.startedCount
@@ -143,11 +144,18 @@ public final class TestCluster: Sendable {
         configuration.identity.name = "peer \(number)"
         configuration.logger[metadataKey: "peer"] = "\(number)"
         configure(&configuration)
+
         configuration.bind = .init(host: "127.0.0.1", port: 0)
         configuration.advertise = nil
         configuration.discovery = .custom(ClosureDiscovery { [weak self] in self?.peers.compactMap(\.address) ?? [] })
+        return configuration
+    }
+
+    private func makeMember() throws -> TestMember {
+        var configuration = makeConfiguration()
         let eventLoops: any EventLoopGroup = CurrentRuntime.simulated?.makeEventLoop() ?? MultiThreadedEventLoopGroup(numberOfThreads: 1)
         configuration.eventLoopGroup = eventLoops
+
         let clock = clock
         let clusterClock = ClusterClock(
             wall: { ClusterClock.wallMilliseconds &+ UInt64(clock.nanoseconds / 1_000_000) },
@@ -211,15 +219,17 @@ extension TestCluster.State {
     }
 
     fileprivate var isSettled: Bool {
-        let running = members.filter { !$0.isPaused }.map { (peer: $0.peer, partition: partition(of: $0), view: $0.peer.membersPresent) }
-        return running.allSatisfy { one in
-            let isConsistent = running.allSatisfy { other in
-                if one.partition != other.partition {
-                    return !one.view.ids.contains(other.peer.id)
-                }
-                return (other.peer.isObserver || one.view.ids.contains(other.peer.id)) && one.view.digest == other.view.digest
+        let running = members.filter { !$0.isPaused }
+        let views = running.map { (peer: $0.peer, partition: partition(of: $0), members: $0.peer.membersPresent) }
+        return views.allSatisfy { view in
+            let isConsistent = views.allSatisfy { other in
+                let isListed = view.members.ids.contains(other.peer.id)
+                guard view.partition == other.partition else { return !isListed }
+                guard isListed || other.peer.isObserver else { return false }
+                return view.members.digest == other.members.digest
             }
-            return isConsistent && one.view.ids.isDisjoint(with: removedIDs) && one.peer.readiness.isReady
+            let listsOnlyLiveMembers = view.members.ids.isDisjoint(with: removedIDs)
+            return isConsistent && listsOnlyLiveMembers && view.peer.readiness.isReady
         }
     }
 }

@@ -53,15 +53,20 @@ final class TestMember: Sendable {
             return failure
         }
         try? await eventLoops.shutdownGracefully()
-        state.withLock {
-            $0.hasEnded = true
-            $0.failure = failure
+        state.withLock { state in
+            state.hasEnded = true
+            state.failure = failure
         }
         changes.notify()
     }
 
     /// The error with which the peer ended, or nil if it is still running.
-    var failure: (any Error)? { state.withLock { $0.hasEnded ? $0.failure ?? CancellationError() : nil } }
+    var failure: (any Error)? {
+        state.withLock { state in
+            guard state.hasEnded else { return nil }
+            return state.failure ?? CancellationError()
+        }
+    }
 
     private func waitForEnd() async {
         await changes.wait { state.withLock { $0.hasEnded } }
@@ -94,27 +99,28 @@ final class TestMember: Sendable {
 
     /// Blocks the peer's event loop, and returns once it is blocked.
     func pause() async {
-        let gate = DispatchSemaphore(value: 0)
+        let semaphore = DispatchSemaphore(value: 0)
         let isNew = state.withLock { state in
             guard state.pauseSemaphore == nil, !state.hasEnded else { return false }
-            state.pauseSemaphore = gate
+            state.pauseSemaphore = semaphore
             return true
         }
         guard isNew else { return }
         if let loop = eventLoops as? any SimulatedEventLoop {
-            return loop.setPaused(true)
+            loop.setPaused(true)
+            return
         }
         await withCheckedContinuation { continuation in
             eventLoops.next().execute {
                 continuation.resume()
-                gate.wait()
+                semaphore.wait()
             }
         }
     }
 
     func resume() {
-        let gate = state.withLock { $0.pauseSemaphore.take() }
-        gate?.signal()
+        let semaphore = state.withLock { $0.pauseSemaphore.take() }
+        semaphore?.signal()
         (eventLoops as? any SimulatedEventLoop)?.setPaused(false)
     }
 }
