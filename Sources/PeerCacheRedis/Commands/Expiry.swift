@@ -75,3 +75,40 @@ enum Expiry {
         return try ttl(arguments, at: index, option.unit, since: option.origin, command)
     }
 }
+
+extension Expiry {
+    /// An `EXPIRE` option that makes the new expiry conditional on the current one.
+    enum Condition: String, Sendable {
+        case ifNone = "NX"
+        case ifSome = "XX"
+        case ifLater = "GT"
+        case ifSooner = "LT"
+
+        /// Returns whether `new` may replace `old`. A key without an expiry is treated as having an infinite TTL.
+        func allows(_ new: Duration, insteadOf old: Duration?) -> Bool {
+            switch self {
+            case .ifNone:
+                return old == nil
+            case .ifSome:
+                return old != nil
+            case .ifLater:
+                guard let old else { return false }
+                return new > old
+            case .ifSooner:
+                guard let old else { return true }
+                return new < old
+            }
+        }
+    }
+}
+
+extension Duration {
+    /// The number of whole milliseconds. On overflow, the result is a large value to which the current time can still be added.
+    var milliseconds: Int64 {
+        let attosecondsPerMillisecond: Int64 = 1_000_000_000_000_000
+        let (seconds, attoseconds) = components
+        let (whole, isTooLarge) = seconds.multipliedReportingOverflow(by: 1000)
+        guard !isTooLarge else { return .max / 2 }
+        return whole + attoseconds / attosecondsPerMillisecond
+    }
+}

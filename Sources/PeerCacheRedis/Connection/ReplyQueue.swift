@@ -141,28 +141,3 @@ extension ReplyQueue.Access {
         return hasher.finalize()
     }
 }
-
-extension Reply {
-    /// The size limit for a reply. Without it, a short command could request a large value thousands of times and need a huge buffer.
-    static let bytesMax = 64 << 20
-    static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
-    /// The size that ``byteCount`` adds for each element of a collection.
-    private static let elementOverheadBytes = 16
-
-    /// This reply, or an error if it exceeds ``bytesMax``.
-    var limited: Reply { byteCount > Self.bytesMax ? .tooLong : self }
-
-    /// The approximate size of the reply's payload.
-    var byteCount: Int {
-        switch self {
-        case .bytes(let bytes):
-            bytes.readableBytes
-        case .status(let text), .error(let text), .text(let text), .decimal(let text):
-            text.utf8.count
-        case .integer, .null, .nullList:
-            0
-        case .list(let items), .set(let items), .map(let items), .pairs(let items):
-            items.reduce(0) { $0 + Self.elementOverheadBytes + $1.byteCount }
-        }
-    }
-}

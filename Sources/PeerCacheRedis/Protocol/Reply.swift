@@ -48,24 +48,27 @@ package enum Reply: Sendable, Hashable {
     }
 }
 
-/// An error that a command throws, and that the client receives as an error reply.
-struct CommandError: Error, Hashable {
-    /// The maximum length of the client input that an error message repeats.
-    static let quotedLengthMax = 128
+extension Reply {
+    /// The size limit for a reply. Without it, a short command could request a large value thousands of times and need a huge buffer.
+    static let bytesMax = 64 << 20
+    static let tooLong = Reply.error("ERR the reply would exceed \(bytesMax) bytes. Request less data at a time")
+    /// The size that ``byteCount`` adds for each element of a collection.
+    private static let elementOverheadBytes = 16
 
-    /// The message, whose first word is the error code.
-    var text: String
+    /// This reply, or an error if it exceeds ``bytesMax``.
+    var limited: Reply { byteCount > Self.bytesMax ? .tooLong : self }
 
-    init(_ text: String) {
-        self.text = text
+    /// The approximate size of the reply's payload.
+    var byteCount: Int {
+        switch self {
+        case .bytes(let bytes):
+            bytes.readableBytes
+        case .status(let text), .error(let text), .text(let text), .decimal(let text):
+            text.utf8.count
+        case .integer, .null, .nullList:
+            0
+        case .list(let items), .set(let items), .map(let items), .pairs(let items):
+            items.reduce(0) { $0 + Self.elementOverheadBytes + $1.byteCount }
+        }
     }
-
-    static func wrongCount(_ command: String) -> CommandError {
-        CommandError("ERR wrong number of arguments for '\(command.lowercased())' command")
-    }
-
-    static let syntax = CommandError("ERR syntax error")
-    static let notInteger = CommandError("ERR value is not an integer or out of range")
-    static let notDecimal = CommandError("ERR value is not a valid float")
-    static let wrongType = CommandError("WRONGTYPE Operation against a key holding the wrong kind of value")
 }

@@ -1,0 +1,95 @@
+internal import PeerCache
+internal import PeerCacheEngine
+
+extension CachePeer {
+    var leases: LeasePlugin { engine.plugins.first { LeasePlugin() } }
+
+    /// Returns a cache whose acknowledged writes survive one crash. It bypasses the tier, because the tier could return an old record.
+    func leaseCache(_ name: String) -> Cache<String, LeaseRecord> {
+        // Secret keys are left out of the admin page's most-read keys, which the polling of leases would otherwise dominate.
+        let options = CacheOptions(
+            copies: 3,
+            ackedBy: 2,
+            nearFor: .zero,
+            tier: false,
+            acrossRegions: .nothing,
+            keysAreSecret: true,
+            throwsIfUnreachable: true
+        )
+        return cache(name, key: String.self, value: LeaseRecord.self, options: options)
+    }
+}
+
+extension Cluster {
+    /// Throws if this peer is alone only because it could not find or join its cluster. Other instances probably hold the leases then.
+    /// Call this inside the update, which runs only after the search for the cluster has ended.
+    func checkMayAcquireLeases() throws {
+        switch lifecycle.transport?.bootstrapStatus {
+        case nil, .searching, .unlisted, .foreign(_, .cluster):
+            break
+        case .undiscovered, .foreign:
+            throw EngineError(.peerUnreachable, "This peer could not find or join its cluster. See its readiness and its log.")
+        }
+    }
+
+    /// Returns a token for a new holder. It is based on the cluster's clock, so tokens keep increasing even if the previous record is lost.
+    func fencingToken(above previous: LeaseRecord?) -> Int64 {
+        let reading = Int64(clamping: clock.nextReading(above: 0))
+        let previousToken = min(previous?.token ?? 0, .max - 1)
+        return max(reading, previousToken + 1)
+    }
+}
+
+/// The decision of an update to keep or replace a record, together with the update's result.
+enum LeaseChange<Result> {
+    case keep(Result)
+    case write(LeaseRecord, Result)
+}
+
+extension Cache where Key == String, Value == LeaseRecord {
+    private static var updateAttemptsMax: Int { 3 }
+
+    /// Updates a record, and tries again if the outcome is unknown. `decide` must therefore recognize a record that it has written itself.
+    ///
+    /// Unlike `update`, this leaves the expiry alone if the record is kept.
+    func updateIdempotently<Result>(
+        _ name: String,
+        ttl: Duration? = nil,
+        _ decide: (LeaseRecord?) throws -> LeaseChange<Result>
+    ) async throws -> Result {
+        let codec = ValueCodec<LeaseRecord>.json
+        var attemptsLeft = Self.updateAttemptsMax
+        var indeterminate: PeerCacheError?
+        while true {
+            attemptsLeft -= 1
+            do {
+                return try await PeerCacheError.converting {
+                    try await untyped.client.change(Array(name.utf8)) { found in
+                        switch try decide(found.flatMap { leaseRecord(in: $0) }) {
+                        case .keep(let result):
+                            (.keep, result)
+                        case .write(let record, let result):
+                            (.write(.value(try codec.encode(record), ttl: ttl, isFill: false)), result)
+                        }
+                    }
+                }
+            } catch let error as PeerCacheError {
+                // Any other error would wrongly promise that nothing was written by an earlier attempt.
+                guard error.code == .indeterminate, attemptsLeft > 0 else {
+                    throw indeterminate ?? error
+                }
+                indeterminate = error
+            }
+        }
+    }
+
+    /// Returns nil for a record that cannot be decoded. A singleton's record never expires, so it would otherwise stop the work forever.
+    private func leaseRecord(in found: FoundValue) -> LeaseRecord? {
+        do {
+            return try ValueCodec<LeaseRecord>.json.decode(found.bytes)
+        } catch {
+            untyped.statistics.recordDecodeFailure(error)
+            return nil
+        }
+    }
+}

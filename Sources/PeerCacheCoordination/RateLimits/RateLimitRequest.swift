@@ -1,0 +1,48 @@
+/// The parameters of one `take`. The request carries the limit, so the key's owner can count without having created the limiter.
+///
+/// Times are in milliseconds. The encoding is big-endian, and the decoder ignores trailing bytes, so that a later version can add fields.
+struct RateLimitRequest: Sendable {
+    /// The longest period, which is 365 days.
+    static let periodMax: UInt64 = 365 * 24 * 60 * 60 * 1000
+
+    let limit: UInt64
+    let period: UInt64
+    let cost: UInt64
+    /// The amount to subtract from the count. Unless it is zero, `cost` is ignored.
+    var refund: UInt64 = 0
+    /// The window that the caller last saw. The owner continues from it if the key has no stored window, for example after an eviction.
+    var lastSeen = RateWindow()
+
+    var isRefund: Bool { refund > 0 }
+
+    /// The request that gives this request's cost back. Its own cost exceeds every limit, so an owner that predates refunds denies it and
+    /// changes nothing.
+    var asRefund: RateLimitRequest { RateLimitRequest(limit: limit, period: period, cost: .max, refund: cost) }
+}
+
+extension RateLimitRequest {
+    /// The size of the limit, period and cost. The other fields are sent only if they are used.
+    private static let shortSize = 3 * fieldSize
+    private static let fullSize = 6 * fieldSize
+    private static let fieldSize = MemoryLayout<UInt64>.size
+
+    init?(_ bytes: UnsafeRawBufferPointer) {
+        guard bytes.count >= Self.shortSize else { return nil }
+        func field(_ index: Int) -> UInt64 {
+            UInt64(bigEndian: bytes.loadUnaligned(fromByteOffset: index * Self.fieldSize, as: UInt64.self))
+        }
+        self.init(limit: field(0), period: field(1), cost: field(2))
+        guard 1...Self.periodMax ~= period else { return nil }
+        guard bytes.count >= Self.fullSize else { return }
+        refund = field(3)
+        lastSeen = RateWindow(start: field(4), count: field(5))
+    }
+
+    var bytes: [UInt8] {
+        let fields = (
+            limit.bigEndian, period.bigEndian, cost.bigEndian, refund.bigEndian, lastSeen.start.bigEndian, lastSeen.count.bigEndian
+        )
+        let size = isRefund || lastSeen.count > 0 ? Self.fullSize : Self.shortSize
+        return withUnsafeBytes(of: fields) { Array($0.prefix(size)) }
+    }
+}

@@ -1,0 +1,45 @@
+package import PeerCacheEngine
+
+extension Tier {
+    /// Reads a key's record. An invalid record is a miss. Returns `nil` if the store is unavailable or if its record may be stale.
+    package func read(_ key: HashedKey, of cache: CacheDescriptor, _ names: TierKeyFormat) async -> TierReadResult? {
+        // A peer from `CachePeer.alone()` accepts calls at once, so it can get here while the tier is still starting.
+        await waitUntilStarted()
+        let ownedKey = OwnedKey(key, of: cache)
+        let expected = state.withLock { state -> (datasetID: String, watermark: TierWatermark?)? in
+            guard state.link.isUp, !state.outbox.covers(ownedKey) else { return nil }
+            return (datasetID: state.datasetID, watermark: state.watermarks[cache.index])
+        }
+        guard let expected else { return nil }
+
+        let keys = [names.entry(key.bytes), names.watermarkKey]
+        guard let values = await call({ try await $0.read(keys) }) else { return nil }
+        guard values.count == keys.count else {
+            markFailed("the store's read(_:) returned \(values.count) results for \(keys.count) keys")
+            return nil
+        }
+        let entryValue = values[0]
+        let watermarkValue = values[1]
+
+        let storedWatermark = TierWatermark(watermarkValue, in: expected.datasetID)
+        // The store has lost the watermark, or other peers have replaced it because they found an older dataset. Check at the next tick.
+        if storedWatermark == nil || storedWatermark != expected.watermark {
+            state.withLock { $0.nextWatermarkCheck = .min }
+        }
+        // The known watermark can replace a lost one, but not one that is invalid or belongs to another dataset.
+        let effectiveWatermark = watermarkValue == nil ? expected.watermark : storedWatermark
+        guard let watermark = effectiveWatermark else { return nil }
+
+        guard let record = entryValue.flatMap(TierRecord.init), record.stamp > watermark.stamp else { return .miss }
+        if case .value(_, _, _, let datasetHash) = record.content, datasetHash != TierRecord.fingerprint(watermark.datasetID) {
+            return .miss
+        }
+        return .record(record)
+    }
+}
+
+/// The result of reading a key from the tier.
+package enum TierReadResult: Sendable {
+    case record(TierRecord)
+    case miss
+}
